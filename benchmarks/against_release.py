@@ -49,7 +49,7 @@ from typing import Any, Final
 import peer_cometbft
 from rate_search import search_rate
 
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import echo, table
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.client.access.development import development_parameters
 from p2pledger.lab.bench.early_end import FELL_BEHIND
@@ -100,7 +100,7 @@ Measurement = tuple[str, str, Callable[[], Figures]]
 
 
 class Silent:
-    def say(self, sentence: str, /) -> None:
+    def echo(self, sentence: str, /) -> None:
         pass
 
     def show(self, elapsed_s: float, expected_s: float, done: int, /) -> None:
@@ -117,7 +117,7 @@ def source_of(release: str) -> Path:
     commit = subprocess.run(ask, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
     kept = REPOSITORY / "build" / "optimised" / commit
     if not kept.exists():
-        say(f"building {release}, once")
+        echo(f"building {release}, once")
         kept.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=kept.parent) as folder:
             source = Path(folder) / commit
@@ -171,7 +171,7 @@ class Side:
         plan = {**plan, "parameters": {**self.parameters, **plan["parameters"]}}
         worker = str(REPOSITORY / "benchmarks" / "side_worker.py")
         run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind, **options)
-        say(f"        {describe_run(run)}")
+        echo(f"        {describe_run(run)}")
         return run
 
 
@@ -228,7 +228,7 @@ def hold(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
 
 def sustained_figures(run: Mapping[str, Any]) -> Figures:
     why = "; ".join(why_not_sustained(run))
-    say(f"        NOT HELD: {why}" if why else "        held")
+    echo(f"        NOT HELD: {why}" if why else "        held")
     figures = {HELD: float(not why), "trades/s settled": run["committed_per_s"]}
     return figures | {f"{name} (ms)": value_ms for name, value_ms in percentiles_ms(run).items()}
 
@@ -244,7 +244,7 @@ def market(side: Side, rate: int, investors: int, plan: Mapping[str, Any], *, se
         except P2PLedgerError as error:
             if error.code != FELL_BEHIND:
                 raise
-            say(f"        NOT HELD at {offered:,}/s: {error.what}")
+            echo(f"        NOT HELD at {offered:,}/s: {error.what}")
             found[offered] = {HELD: 0.0}
         return bool(found[offered][HELD])
 
@@ -270,7 +270,7 @@ def market_figures(run: Mapping[str, Any]) -> Figures:
 def retries(side: Side, rate: int, plan: Mapping[str, Any]) -> Figures:
     settled_per_s = side.run({**plan, "workload": "credit", "arrivals": f"fixed:{rate}"})["committed_per_s"]
     if settled_per_s > 0.95 * rate:
-        say(f"  {rate:,} trades/s were no overload, so this figure is a lower bound: raise --retries")
+        echo(f"  {rate:,} trades/s were no overload, so this figure is a lower bound: raise --retries")
     return {f"credit trades/s settled of {rate}, with retries": settled_per_s}
 
 
@@ -293,7 +293,7 @@ def overload(side: Side, rates: Sequence[int], plan: Mapping[str, Any]) -> Figur
             "committed_per_s"
         ]
     if settled[max(rates)] > 0.95 * max(rates):
-        say(f"  {max(rates):,} trades/s were no overload, so this figure is a lower bound: raise --overload")
+        echo(f"  {max(rates):,} trades/s were no overload, so this figure is a lower bound: raise --overload")
     return {THROUGHPUT: max(settled.values())}
 
 
@@ -301,7 +301,7 @@ def pretrade(side: Side, plan: Mapping[str, Any]) -> Figures:
     plan = {**plan, "workload": "credit", "arrivals": "fixed:1000", "gateways": 1}
     checks_s = sorted(side.run(plan, "pretrade")["checks_s"])
     p50_ms, p99_ms = (1000 * percentile(checks_s, share) for share in (0.5, 0.99))
-    say(f"        checks: p50 {p50_ms:.1f} ms, p99 {p99_ms:.1f} ms")
+    echo(f"        checks: p50 {p50_ms:.1f} ms, p99 {p99_ms:.1f} ms")
     return {"p50 of pre-trade checks (ms)": p50_ms, PRETRADE: p99_ms}
 
 
@@ -439,7 +439,7 @@ def compare(options: argparse.Namespace) -> int:
     for name, side in sides.items():
         plan = Plan(parameters={**side.parameters, **plan_of(options, 0)["parameters"]})
         intervals_ms[name] = plan.cluster_parameters().block_interval_ms
-        say(f"{name}: rules version {side.rules}, block interval {intervals_ms[name]} ms")
+        echo(f"{name}: rules version {side.rules}, block interval {intervals_ms[name]} ms")
     if options.cometbft is not None:
         options.cometbft, software[PEER] = peer_cometbft.programs_in(options.cometbft)
     options.out.mkdir(parents=True, exist_ok=True)
@@ -450,12 +450,12 @@ def compare(options: argparse.Namespace) -> int:
     begun_s = time.monotonic()
 
     def attempt(title: str, measure: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        say(f"{time.monotonic() - begun_s:3.0f} s  {title}")
+        echo(f"{time.monotonic() - begun_s:3.0f} s  {title}")
         try:
             return measure()
         except (P2PLedgerError, subprocess.CalledProcessError) as error:
             failures.append(f"{title}: {error}")
-            say(f"  failed: {error}")
+            echo(f"  failed: {error}")
             return {}
 
     try:

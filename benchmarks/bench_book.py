@@ -59,7 +59,7 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 FEN = 10**6
 SHARE, CASH = asset_id("CNE0000018R8@CSDC"), asset_id("CNY@ICBC")

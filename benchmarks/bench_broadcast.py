@@ -23,7 +23,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import echo, table
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
@@ -107,7 +107,7 @@ def main() -> int:
     sizes = {name: getattr(options, name) for name in ("validators", "mbit", "seconds", "seed")}
     lines, unsettled = [], 0
     for kind, rate in options.rows:
-        say(f"{kind}, {rate:,} trades/s")
+        echo(f"{kind}, {rate:,} trades/s")
         try:
             result = measure(kind, rate, **sizes)
         except P2PLedgerError as error:

@@ -48,7 +48,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Define, Issue, Open, SetPolicy, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.chain.work import COSTS
@@ -82,7 +82,6 @@ from p2pledger.primitives.names import (
 )
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
 

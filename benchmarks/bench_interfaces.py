@@ -175,12 +175,12 @@ async def measure() -> Figures:
 def compare(release: str, rounds: int) -> None:
     from against_release import REPOSITORY, core_of, python_in, source_of
 
-    from p2pledger.cli.output import say, table
+    from p2pledger.cli.output import echo, table
 
     found: dict[Path, list[Figures]] = {REPOSITORY: [], source_of(release): []}
     for number in range(rounds):
         for source in reversed(found) if number % 2 else found:
-            say(f"round {number + 1} of {rounds}: {source.name}, {core_of(source)}")
+            echo(f"round {number + 1} of {rounds}: {source.name}, {core_of(source)}")
             with tempfile.TemporaryDirectory() as folder:
                 command = python_in(source, str(Path(__file__).resolve()), "--once")
                 found[source].append(json.loads(subprocess.check_output(command, cwd=folder)))

@@ -40,7 +40,7 @@ from own_sides import TRADES_PER_COMMIT, open_real_time_market, postgres_own_sid
 from postgres_server import pgbench_rate, postgres_server
 
 import p2pledger
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import echo, table
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import P2PLedgerError
@@ -149,7 +149,7 @@ async def first_trades_ms(investors: int, rounds: int) -> dict[str, list[float]]
         clusters = {_FEW_INVESTORS: small, investors: large}
         times_ms: dict[int, list[float]] = {count: [] for count in clusters}
         for count, cluster in clusters.items():
-            say(f"registering {count:,} investors")
+            echo(f"registering {count:,} investors")
             await register_investors(cluster, range(count))
             (await (await cluster.ledger()).transfer("broker-2", "Investor 7", "CNY@ICBC", "1000.00")).check()
         for count, cluster in [*clusters.items()] * 5 * rounds:
@@ -190,7 +190,7 @@ async def settlement_times_ms(count: int) -> tuple[list[float], list[float]]:
 async def client_costs_us(investors: int, calls: int, rounds: int) -> Costs:
     cluster = partial(p2pledger.Cluster, [VENUE], seed=7, index=False)
     async with cluster() as small, cluster() as large:
-        say(f"registering {_FEW_INVESTORS} and {investors:,} investors")
+        echo(f"registering {_FEW_INVESTORS} and {investors:,} investors")
         await register_investors(small, range(_FEW_INVESTORS))
         await register_investors(large, range(investors))
         return await measure_costs(small, large, calls, rounds)
@@ -214,7 +214,7 @@ def compare_rates(options: argparse.Namespace) -> None:
     rates: dict[str, list[float]] = {name: [] for name in runs}
     for number in range(options.rounds):
         for name in reversed(runs) if number % 2 else runs:
-            say(f"round {number + 1} of {options.rounds}: {name}")
+            echo(f"round {number + 1} of {options.rounds}: {name}")
             rates[name].append(runs[name](seconds=options.seconds))
     rows = []
     for name, found in rates.items():
@@ -232,7 +232,7 @@ def compare_imports(release: Path, sides: int, rounds: int) -> None:
     times_s: dict[str, list[float]] = {name: [] for name in sources}
     for number in range(rounds):
         for name in reversed(sources) if number % 2 else sources:
-            say(f"round {number + 1} of {rounds}: {name}")
+            echo(f"round {number + 1} of {rounds}: {name}")
             times_s[name].append(own_side_import_s(python_in(sources[name], "-m", "p2pledger"), sides))
     ours_s, theirs_s = map(median, times_s.values())
     ratios = (f"{ours_s / theirs_s:.2f}", "0.5"), ("", "")

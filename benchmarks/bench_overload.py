@@ -28,7 +28,7 @@ from typing import Any, Final
 
 from against_release import Silent
 
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import echo, table
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.primitives.errors import P2PLedgerError
@@ -76,7 +76,7 @@ def figures_of(values: Mapping[str, Any], seconds: int) -> tuple[float, ...]:
 def compare(options: argparse.Namespace, trace: Path) -> None:
     plan = {"workload": options.workload, "warmup_s": _WARMUP_S}
     if not (capacity := options.capacity):
-        say(f"offering {options.probe:,} trades a second, to find the capacity")
+        echo(f"offering {options.probe:,} trades a second, to find the capacity")
         probe = {"arrivals": f"fixed:{options.probe}", "seconds": _PROBE_S, "tries_again": False}
         capacity = run(plan | probe)["committed_per_s"]
         if capacity > 0.95 * options.probe:
@@ -89,7 +89,7 @@ def compare(options: argparse.Namespace, trace: Path) -> None:
         for name in reversed(found) if number % 2 else found:
             values = run(plan | {"tries_again": name == "with retries", "seed": 1 + number})
             found[name].append(figures := figures_of(values, options.seconds))
-            say(f"round {number + 1} of {options.rounds}, {name}: {', '.join(f'{each:,.0f}' for each in figures)}")
+            echo(f"round {number + 1} of {options.rounds}, {name}: {', '.join(f'{each:,.0f}' for each in figures)}")
     medians = {name: [median(column) for column in zip(*rounds, strict=True)] for name, rounds in found.items()}
     print(f"capacity: {capacity:,.0f} trades a second")
     print(table(("", *_TITLES), [(name, *(f"{each:,.0f}" for each in row)) for name, row in medians.items()]))

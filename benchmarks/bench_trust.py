@@ -27,7 +27,7 @@ from typing import Final
 import trio
 
 import p2pledger
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import echo, table
 from p2pledger.lab.bench.interruption import run_script
 
 PAYER: Final = "broker-1"
@@ -109,7 +109,7 @@ async def compare(options: argparse.Namespace, folder: Path) -> None:
         runs: dict[str, list[dict[str, float]]] = {name: [] for name in nodes}
         for number in range(options.rounds):
             for name, node in nodes.items():
-                say(f"round {number + 1}: {name}")
+                echo(f"round {number + 1}: {name}")
                 runs[name].append(await measure(cluster, office, node, options.seconds, options.calls))
     rows = []
     for row in runs["trusted"][0]:

@@ -42,8 +42,8 @@ from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.tables import Holding, ReplayRow, Table, holding_key, replay_key
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.catalogue import RULES
-from p2pledger.market.conditions.holders import MOST_COUNTED
-from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
+from p2pledger.market.conditions.holders import MAX_COUNTED
+from p2pledger.market.conditions.permissions import MAX_PERMISSIONS
 from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.rule import MATCHES_PER_BLOCK, BlockContext, Refused
@@ -87,7 +87,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.names import asset_text, register_code
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.market.authority import by_authority
 from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, listed, name_of
 from tests.market.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
@@ -195,7 +195,7 @@ def at_the_limits() -> list[Case]:
     stories.append([*(Transfer(ALICE, opened(name), CASH, 1) for name in crowd()), freeze])
     cases = [case for story in stories for case in timed(stage, story, must_succeed=True)]
     with stage.version.branch() as branch:
-        for number in range(MOST_COUNTED - 10):
+        for number in range(MAX_COUNTED - 10):
             branch.put(Table.HOLDINGS, holding_key(BOND, sha256(b"%d" % number).digest()), Holding(1).encode())
         stage.version = branch.commit()
     return cases + timed(stage, [SetHolderRules(account("csdc"), BOND, most_holders=10**6)], must_succeed=True)
@@ -207,7 +207,7 @@ def checks_of_trades() -> list[Case]:
     market.checked = market.witnessed = False
     used = {each.code for way in WAYS for each in prepare_sale(copy(market), way)}
     codes = tuple(sorted({*used, Instruct.code, PlaceOffer.code}))
-    for number in range(MOST_PERMISSIONS):
+    for number in range(MAX_PERMISSIONS):
         market.do(
             SetPermission(account("operator"), f"rule {number}", Effect.DENY, RoleNumber.BANK, b"", codes), "operator"
         )
@@ -242,7 +242,7 @@ def batches_of(world: World, signed: Sequence[bytes]) -> list[core.Columns]:
 def with_permissions(world: World) -> World:
     """The most permissions that a ledger may have. All cover every bulk operation, and all must be weighed."""
     codes, operator = (1, 2, 34, 50, 52, 56, 57, 58, 74, 141, 165), account("operator")
-    for number in range(MOST_PERMISSIONS - 1):
+    for number in range(MAX_PERMISSIONS - 1):
         world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.AUDITOR, b"", codes), "operator")
     return world
 

@@ -37,7 +37,7 @@ from against_release import FOUNDED, REPOSITORY, cometbft_run, core_of, latency,
 from rate_search import search_rate
 
 from p2pledger import core
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.lab.bench.core import Amounts, measure
 from p2pledger.lab.bench.early_end import FELL_BEHIND
@@ -138,7 +138,7 @@ def throughput(system: str, runner: Runner, offers: Sequence[int], plan: Values)
         best = max(best, settled)
         if settled < 0.9 * rate:
             return {f"{system}: throughput": best}
-    say(f"        {system} kept up with {offers[-1]:,} trades a second, so its capacity is not measured")
+    echo(f"        {system} kept up with {offers[-1]:,} trades a second, so its capacity is not measured")
     return {}
 
 
@@ -166,7 +166,7 @@ def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | No
     except P2PLedgerError as error:
         if error.code != FELL_BEHIND:
             raise
-        say(f"        {rate:,} a second for {seconds:g} s: not held, {error.what} (ended early)")
+        echo(f"        {rate:,} a second for {seconds:g} s: not held, {error.what} (ended early)")
         return None
     p50, p99 = ((histogram_of(run).percentile_us(share) or 0) / 1000 for share in (0.5, 0.99))
     figures = f"{run['committed_per_s']:,.0f} settled a second, p50 {p50:,.0f} ms, p99 {p99:,.0f} ms"
@@ -174,7 +174,7 @@ def hold(runner: Runner, plan: Values, seconds: float, rate: int) -> Values | No
         figures += f", index lag {final_lag_s(lags, run['plan']['seconds']):.1f} s at the end"
         figures += f" and {max(lag_s for _, lag_s in lags):.1f} s at most"
     why = "; ".join(why_not_sustained(run))
-    say(f"        {rate:,} a second for {seconds:g} s: {f'not held, {why}' if why else 'held'} ({figures})")
+    echo(f"        {rate:,} a second for {seconds:g} s: {f'not held, {why}' if why else 'held'} ({figures})")
     return None if why else {"rate": run["committed_per_s"], "p50": p50, "p99": p99}
 
 
@@ -256,14 +256,14 @@ def run_steps(results: Results, steps: Iterator[tuple[str, Callable[[], Values]]
     for title, step in steps:
         if title in results.steps:
             continue
-        say(f"{time.monotonic() - begun_s:4.0f} s  {title}")
+        echo(f"{time.monotonic() - begun_s:4.0f} s  {title}")
         try:
             results.steps[title] = step()
         except Exception as error:
-            say(f"        failed: {error!r}")
+            echo(f"        failed: {error!r}")
             results.failed.append(title)
         file.write_text(json.dumps(asdict(results), indent=2) + "\n", encoding="utf-8")
-    say(f"{time.monotonic() - begun_s:4.0f} s  done")
+    echo(f"{time.monotonic() - begun_s:4.0f} s  done")
 
 
 # The pages
@@ -365,7 +365,7 @@ def write_pages(results: Results, root: Path) -> None:
     for name, content in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(content, encoding="utf-8")
-        say(f"wrote {root / name}")
+        echo(f"wrote {root / name}")
 
 
 def check_rate(size: Size, workload: str, rate: str, seconds: float | None) -> int:
@@ -385,13 +385,13 @@ def produce(options: argparse.Namespace) -> int:
     if options.cometbft or (peer_cometbft.BUILT / "cometbft").exists():
         cometbft, peer = peer_cometbft.programs_in(options.cometbft or str(peer_cometbft.BUILT))
     else:
-        say("CometBFT is not built, so its column is left out. benchmarks/peer_cometbft.py builds it with Go.")
+        echo("CometBFT is not built, so its column is left out. benchmarks/peer_cometbft.py builds it with Go.")
     try:
         postgres = bench_library.postgres_programs()
     except SystemExit:
-        say("PostgreSQL with pgbench is not installed, so its row is left out.")
+        echo("PostgreSQL with pgbench is not installed, so its row is left out.")
     if (busy := busy_cores()) > 0.2:
-        say(f"Other programs use {busy:.1f} cores, which will distort the figures.")
+        echo(f"Other programs use {busy:.1f} cores, which will distort the figures.")
     options.out.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(options.out)
     setup = {name: getattr(machine, name) for name in ("cpu", "cores", "level", "python", "version", "commit")}
@@ -406,7 +406,7 @@ def produce(options: argparse.Namespace) -> int:
     run_steps(results, steps_of(size, cometbft, postgres, guesses), file)
     write_pages(results, options.out if options.quick else REPOSITORY)
     if results.failed:
-        say(f"--resume repeats the steps that failed: {'; '.join(results.failed)}")
+        echo(f"--resume repeats the steps that failed: {'; '.join(results.failed)}")
     return 1 if results.failed else 0
 
 
@@ -438,7 +438,7 @@ def main() -> int:
     except (P2PLedgerError, subprocess.CalledProcessError, OSError, json.JSONDecodeError) as error:
         sys.exit(f"figures: {error}")
     except KeyboardInterrupt:
-        say("Interrupted. The pages are unchanged, and --resume continues.")
+        echo("Interrupted. The pages are unchanged, and --resume continues.")
         return 130
 
 

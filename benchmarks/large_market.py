@@ -30,7 +30,7 @@ from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, own_
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import asset_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 BROKERS = ("even", "odd")

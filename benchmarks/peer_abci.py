@@ -36,7 +36,7 @@ import msgpack
 import peer_cometbft
 from abci_tickets import HEAD_BYTES, TICKETS
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 from p2pledger.engine.directory.applications import read_application
 from p2pledger.engine.system import cpu_model
 from p2pledger.lab.application_calls import draw_calls
@@ -96,7 +96,7 @@ def latencies_ms(runners: Mapping[str, Runner], rounds: int) -> dict[str, float]
     for _ in range(rounds):
         for system, run in runners.items():
             medians[system].append(histogram_of(run(plan_of(100, 5.0))).milliseconds(0.5) or float("inf"))
-            say(f"{system}: p50 {medians[system][-1]:.1f} ms at 100 calls a second")
+            echo(f"{system}: p50 {medians[system][-1]:.1f} ms at 100 calls a second")
     return {system: median(found) for system, found in medians.items()}
 
 
@@ -108,7 +108,7 @@ def best_rate(system: str, runner: Runner, offer: int, seconds: float) -> float:
         # Our figure has only successes, and CometBFT's also the calls that the application rejects.
         successes = run["committed"] / (run["committed"] + sum(run["rejected"].values())) if run["committed"] else 1.0
         answered = min(offer, run["committed_per_s"] / successes)
-        say(f"{system}: {answered:,.0f} of {offer:,} calls a second, p50 {histogram_of(run).milliseconds(0.5)} ms")
+        echo(f"{system}: {answered:,.0f} of {offer:,} calls a second, p50 {histogram_of(run).milliseconds(0.5)} ms")
         best, has_kept_up = max(best, answered), answered >= 0.95 * offer
         verdicts.add(has_kept_up)
         if len(verdicts) == 2:

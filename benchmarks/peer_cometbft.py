@@ -49,7 +49,7 @@ import trio
 from peer_links import Delays, Links
 from replicated_store import WRITE_BYTES, store_run
 
-from p2pledger.cli.output import listing, say
+from p2pledger.cli.output import echo, listing
 from p2pledger.client.access.directory import usage_of
 from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.finality import rows_of
@@ -87,8 +87,8 @@ Launch = tuple[list[str | Path], dict[str, str]]
 class Steps:
     """Progress of our runs: a line for each step."""
 
-    def say(self, sentence: str, /) -> None:
-        say(f"  {sentence}")
+    def echo(self, sentence: str, /) -> None:
+        echo(f"  {sentence}")
 
     def show(self, elapsed_s: float, expected_s: float, done: int, /) -> None:
         pass
@@ -98,7 +98,7 @@ def build() -> str:
     """Both programs, and the version of CometBFT. SystemExit where they cannot be had."""
     if shutil.which("go") is None:
         sys.exit("peer_cometbft: go is not installed; CometBFT is built with it (https://go.dev/doc/install)")
-    say("building CometBFT; the first time that takes some minutes")
+    echo("building CometBFT; the first time that takes some minutes")
     command = ["go", "build", "-o", f"{BUILT}/", ".", f"{MODULE}/cmd/cometbft"]
     if subprocess.run(command, cwd=PACKAGE).returncode:
         sys.exit("peer_cometbft: CometBFT was not built, for the reason above; its modules come from go's module proxy")
@@ -188,7 +188,7 @@ def start_nodes(nodes: Mapping[Path, Launch]) -> Iterator[list[int]]:
         except subprocess.CalledProcessError:
             for home, process in zip(nodes, processes, strict=True):
                 if process.poll() is not None:
-                    say(f"{home.name} ended: {(home / 'log').read_text(errors='replace')[-500:]}")
+                    echo(f"{home.name} ended: {(home / 'log').read_text(errors='replace')[-500:]}")
             raise
 
 
@@ -288,11 +288,11 @@ def measure(plans: Sequence[Plan], peers: Mapping[str, Mapping[str, str]], progr
     """Every system runs each plan, in alternating runs."""
     runs: dict[str, list[dict[str, Any]]] = {name: [] for name in (OURS, *peers)}
     for number, plan in enumerate(plans, start=1):
-        say(f"{number} of {len(plans)}: {plan.arrivals}, {OURS}")
+        echo(f"{number} of {len(plans)}: {plan.arrivals}, {OURS}")
         runs[OURS].append(fresh_run("settling", asdict(plan), Steps()))
         size_bytes = round(runs[OURS][-1]["transaction_bytes"])
         for name, settings in peers.items():
-            say(f"{number} of {len(plans)}: {plan.arrivals}, {name}, transactions of {size_bytes} bytes")
+            echo(f"{number} of {len(plans)}: {plan.arrivals}, {name}, transactions of {size_bytes} bytes")
             runs[name].append(cometbft_run(tuned_for(plan) if name == TUNED else settings, plan, size_bytes, programs))
     each = zip(*(rows_of(runs[name]) for name in runs), strict=True)
     return [{"system": name, **row} for rows in each for name, row in zip(runs, rows, strict=True)]
@@ -302,7 +302,7 @@ def measure_stores(plans: Sequence[Plan], programs: Path) -> list[dict[str, Any]
     """Both stores run each plan, in alternating runs. ``ratio`` is a median over that of CometBFT."""
     merged: dict[tuple[str, str], Histogram] = {}
     for number, plan in enumerate(plans, start=1):
-        say(f"{number} of {len(plans)}: {plan.arrivals}, writes of {WRITE_BYTES} bytes")
+        echo(f"{number} of {len(plans)}: {plan.arrivals}, writes of {WRITE_BYTES} bytes")
         ours, trusting = trio.run(store_run, plan), trio.run(store_run, plan, True)
         theirs = histogram_of(cometbft_run(tuned_for(plan), plan, WRITE_BYTES, programs))
         for system, latencies in (OURS, ours), (f"{OURS}, trust_node", trusting), (TUNED, theirs):

@@ -60,7 +60,7 @@ from peer_cometbft import OURS, Launch, cometbft_run, free_ports, run_client, st
 from peer_links import Delays, Links, build_relay
 
 from p2pledger.cli.measurement.bench_options import warn_if_busy
-from p2pledger.cli.output import say, table
+from p2pledger.cli.output import echo, table
 from p2pledger.engine.network.regions import one_way_ms
 from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.finality import costs_of
@@ -158,7 +158,7 @@ def build() -> tuple[Path, str]:
     """Return the program and the version of commonware."""
     if shutil.which("cargo") is None:
         sys.exit("peer_commonware: cargo is not installed (https://rustup.rs)")
-    say("building commonware; the first time that takes some minutes")
+    echo("building commonware; the first time that takes some minutes")
     command = ["cargo", "build", "--release", "--quiet", "--locked", "--target-dir", "target"]
     subprocess.run(command, cwd=PACKAGE, check=True)
     crate = subprocess.check_output(["cargo", "pkgid", "commonware-consensus"], cwd=PACKAGE, text=True)
@@ -257,7 +257,7 @@ def measure(
         key = turn.key() | conditions
         record = next((each for each in saved if "run" in each and key.items() <= each.items()), None)
         if record is None:
-            say(f"{number} of {len(turns)}: {turn.network.title}, {turn.plan.arrivals}, {turn.system}")
+            echo(f"{number} of {len(turns)}: {turn.network.title}, {turn.plan.arrivals}, {turn.system}")
             record = key | attempt(turn, systems[turn.system])
             with path.open("a") as file:
                 file.write(json.dumps(record) + "\n")
@@ -269,10 +269,10 @@ def attempt(turn: Turn, system: System) -> dict[str, Any]:
     try:
         run = system(turn.network, turn.plan)
     except (P2PLedgerError, subprocess.CalledProcessError) as error:
-        say(f"        failed: {error}")
+        echo(f"        failed: {error}")
         return {"error": str(error)}
     if turn.system not in (OURS, RELEASE):  # A side prints this itself.
-        say(f"        {describe_run(run)}")
+        echo(f"        {describe_run(run)}")
     return {"run": run}
 
 

@@ -44,7 +44,7 @@ from p2pledger.lab.bench.interruption import run_script
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys, PoolLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 PACKAGE = Path(__file__).parent / "peers" / "solana_zk"
 BATCH = 64

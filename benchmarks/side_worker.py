@@ -36,10 +36,10 @@ class LinkedNodes(Nodes):
         super().__init__(**options)
         self._links = links
 
-    def tell_peers(self) -> None:
+    def send_peers(self) -> None:
         for node, ports in zip(self, self._links.start([node.port for node in self]), strict=True):
             peers = zip(self, ports, strict=True)
-            node.tell_peers({peer.key.hex(): (HOST, port) for peer, port in peers if peer is not node})
+            node.send_peers({peer.key.hex(): (HOST, port) for peer, port in peers if peer is not node})
 
 
 async def measure(kind: str, plan: Plan, progress: Progress, rules: int, options: dict[str, Any]) -> dict[str, Any]:

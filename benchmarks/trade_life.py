@@ -50,7 +50,7 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 MIB = 2**20

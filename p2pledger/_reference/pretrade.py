@@ -33,9 +33,9 @@ def check_trades(
     verdicts, available = bytearray(), bytearray()
     for i in range(len(accounts) // 32):
         try:
-            asked = tables, time_ms, venue, accounts[32 * i : 32 * i + 32], assets[16 * i : 16 * i + 16]
-            bound, most = _bound(*asked, by_firm)
-            if most and (permitted := _permitted(*asked)) < most:
+            requested = tables, time_ms, venue, accounts[32 * i : 32 * i + 32], assets[16 * i : 16 * i + 16]
+            bound, most = _bound(*requested, by_firm)
+            if most and (permitted := _permitted(*requested)) < most:
                 bound, most = _RESTRICTED, permitted
         except (MalformedBytes, ValueError):
             raise ValueError("the rows of the market cannot be read") from None

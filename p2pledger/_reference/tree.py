@@ -312,11 +312,11 @@ def state_verify(root: bytes, table: int, key: bytes, value: bytes | None, proof
     only wrong types of the other arguments raise.
     """
     wanted = as_bytes(root, "root")
-    asked = as_bytes(key, "key")
+    requested = as_bytes(key, "key")
     number = as_index(table, TABLES, "table")
     expected = None if value is None else as_bytes(value, "value")
     flat = flatten_proof(proof)
-    if flat is None or len(wanted) != 32 or not 1 <= len(asked) <= KEY_WIDTH_MAX:
+    if flat is None or len(wanted) != 32 or not 1 <= len(requested) <= KEY_WIDTH_MAX:
         return False
     leaf, path, tables = flat
     if leaf is None:
@@ -325,19 +325,19 @@ def state_verify(root: bytes, table: int, key: bytes, value: bytes | None, proof
         running = bytes(32)
     else:
         leaf_key, leaf_value = leaf
-        if len(leaf_key) != len(asked):
+        if len(leaf_key) != len(requested):
             return False
         running = sha256(bytes((0x02, number)) + leaf_key + leaf_value)
-        below = 8 * len(asked)
+        below = 8 * len(requested)
         for bit, sibling in path:
-            if not bit < below or _bit(asked, bit) != _bit(leaf_key, bit):
+            if not bit < below or _bit(requested, bit) != _bit(leaf_key, bit):
                 return False
             below = bit
-            running = _fork_hash(bit, sibling, running) if _bit(asked, bit) else _fork_hash(bit, running, sibling)
+            running = _fork_hash(bit, sibling, running) if _bit(requested, bit) else _fork_hash(bit, running, sibling)
         if expected is None:
-            if leaf_key == asked:
+            if leaf_key == requested:
                 return False
-        elif leaf_key != asked or leaf_value != expected:
+        elif leaf_key != requested or leaf_value != expected:
             return False
     running = leaf_hash(running)
     for height, sibling in enumerate(tables):

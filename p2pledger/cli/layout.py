@@ -373,7 +373,7 @@ _FIX: Final = _group(
     Entry("password", "Hash a session's password for the configuration.", "trading.fix:password"),
     Entry("serve", "Run the gateway: orders, trade capture, allocation and drop copy.", "trading.fix:serve"),
     Entry("reload", "Apply changed clients, passwords and certificates.", "trading.fix:reload"),
-    Entry("echo", "Test a FIX engine against the gateway's session layer.", "trading.fix:echo"),
+    Entry("echo", "Test a FIX engine against the gateway's session layer.", "trading.fix:serve_echo"),
 )
 
 _LINK: Final = _group(
@@ -650,7 +650,7 @@ ABOUT_TASKS: Final = {
 def _operations() -> dict[str, list[tuple[Entry, str]]]:
     """Return the operations' commands by group path, each with the name of the command listed before it."""
     from p2pledger.primitives.chain.transactions import all_operations
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
     groups: dict[str, list[tuple[Entry, str]]] = {}
     for _, kind in sorted(all_operations().items()):

@@ -85,7 +85,7 @@ def _escaped(error: UnicodeError) -> tuple[str, int]:
     return json.dumps(error.object[error.start : error.end])[1:-1], error.end
 
 
-def say(sentence: str = "") -> None:
+def echo(sentence: str = "") -> None:
     """Print a message for people on stderr."""
     print(sentence, file=sys.stderr, flush=True)
 
@@ -106,17 +106,17 @@ def lacks_text(line: ShortLine, labels: Mapping[bytes, str] | None = None) -> st
     return f"{labels.get(line.account) or party_label(line.name)} {missing_text(line, labels.get(line.asset, ''))}"
 
 
-def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
+def print_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
     """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
     from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
     from p2pledger.primitives.reasons import NEEDED_EARLIER, NEEDED_EARLIER_HINT, Reason, reason_message
 
-    say(reason_message(code))
+    echo(reason_message(code))
     for each in lacks:
-        say(f"  who:   {each}")
+        echo(f"  who:   {each}")
         rule = re.sub(r"^leg \d+$", "", rule)  # the number of a leg says nothing beside that
     if rule:
-        say(f"  rule:  {rule}")
+        echo(f"  rule:  {rule}")
     if code in (Reason.PROGRAM_REVERTED, Reason.OUT_OF_GAS, Reason.PROGRAM_FAULT, Reason.PROGRAM_LIMIT):
         return  # The program's source explains it, and the reference does not.
     page = f"operations {operation}" if operation.replace("-", "_") in OPERATIONS_BY_NAME else "operations"
@@ -126,7 +126,7 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         hint = AFTER_USED_IDENTIFIER.get(operation.replace("-", "_"), hint)
     elif rule == NEEDED_EARLIER:
         hint = NEEDED_EARLIER_HINT
-    say(f"  next:  {hint}")
+    echo(f"  next:  {hint}")
 
 
 def emit(schema: str, values: dict[str, Any]) -> None:
@@ -324,7 +324,7 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
         where, hint = current_command().describe_unfinished()
         if as_json:
             emit_error("interrupted", "interrupted by Ctrl-C or SIGTERM", where, "", hint)
-        say(f"interrupted\n  where: {where}\n  next:  {hint}" if where else "interrupted")
+        echo(f"interrupted\n  where: {where}\n  next:  {hint}" if where else "interrupted")
         raise SystemExit(ExitCode.INTERRUPTED) from None
     if isinstance(cause, OSError) and (cause.filename is not None or cause.errno in _DISK_ERRORS):
         # The machine refused, and the user can do something about it.
@@ -345,12 +345,12 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
             cause.where, cause.hint = cause.where or where, cause.hint or hint
         if as_json:
             emit_error(cause.code, cause.what, cause.where, cause.why, cause.hint, **_rejection_fields(cause))
-        say(f"error: {cause.what}")
+        echo(f"error: {cause.what}")
         for label, text in (("where", cause.where), ("why", cause.why), ("next", cause.hint)):
             if text:
-                say(f"  {label + ':':<7}{text}")
+                echo(f"  {label + ':':<7}{text}")
         if note := current_command().describe_interrupted():
-            say(note)
+            echo(note)
         raise SystemExit(_CODES.get(cause.code, cause.exit_code)) from None
     if isinstance(cause, BrokenPipeError):
         # Whoever read our output has had enough. The interpreter must not try to write it again when it ends.
@@ -359,7 +359,7 @@ def _leave(error: BaseException, *, as_json: bool) -> NoReturn:
     if isinstance(cause, Exception):
         if as_json:
             emit_error("internal_error", f"{type(cause).__name__}: {cause}")
-        say(f"internal error: {type(cause).__name__}: {cause}")
-        say("  next:  run it again with P2PLEDGER_DEBUG=1 for the traceback, and report it")
+        echo(f"internal error: {type(cause).__name__}: {cause}")
+        echo("  next:  run it again with P2PLEDGER_DEBUG=1 for the traceback, and report it")
         raise SystemExit(ExitCode.INTERNAL) from None
     raise cause  # SystemExit and typer's own ways of ending

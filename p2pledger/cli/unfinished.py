@@ -37,7 +37,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 if TYPE_CHECKING:
     from p2pledger.client.api.sending.outbox import Outbox
     from p2pledger.client.api.sending.tracking import TrackedTransaction
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 FOLDER: Final = "unfinished"
 MAX_AGE_MS: Final = 86_400_000

@@ -18,13 +18,13 @@ _FILE: Final = "admission.toml"
 
 
 def write_admission(
-    institution: Institution, *, is_new_key: bool = False, say: NoteCallback = ignore_note
+    institution: Institution, *, is_new_key: bool = False, echo: NoteCallback = ignore_note
 ) -> Path | None:
     """Write an institution's admission proposal for ``p2pledger network proposal make``, and return its path.
 
     Return None if the genesis already admits the institution, or admits anybody.
 
-    ``is_new_key`` means that the institution is already admitted, and only its node key has changed. ``say`` gets a
+    ``is_new_key`` means that the institution is already admitted, and only its node key has changed. ``echo`` gets a
     note for each part of the card that the file omits or changes.
     """
     card, genesis = institution.card, load_genesis(institution.directory)
@@ -38,14 +38,14 @@ def write_admission(
     if is_admitted_now:
         roles = card.roles or ("investor",)
         if not card.roles:
-            say(f"a vote admits no member without a role, so {card.name} asks for the role investor")
+            echo(f"a vote admits no member without a role, so {card.name} asks for the role investor")
         changes.append({"do": "admit_member", "name": card.name, "key": card.member_key, "roles": roles})
     changes += registers
     produces_by_stake = card.is_validator and not has_seat and genesis.engine in STAKED_ENGINES
     if card.weight != 1 and not (has_seat or needs_seat or is_new_key):
-        say(f"warning: the weight of {card.name} has no effect, since it gets no seat")
+        echo(f"warning: the weight of {card.name} has no effect, since it gets no seat")
     if produces_by_stake and not is_new_key:
-        say(f"under {genesis.engine} it gets no seat; it produces blocks after 'p2pledger network stake add'")
+        echo(f"under {genesis.engine} it gets no seat; it produces blocks after 'p2pledger network stake add'")
     if needs_seat:
         changes.append({"do": "seat_validator", "name": card.name, "key": card.node_key, "weight": card.weight})
     elif card.has_node and not has_seat and (not is_public or (is_admitted_now and card.is_validator)):
@@ -61,7 +61,7 @@ def write_admission(
         if is_new_key or (needs_seat and has_namesake)
         else f"Admit {card.name} as a {card.kind}"
     )
-    return _write(institution.directory / _FILE, title, changes, say, replaces=is_new_key)
+    return _write(institution.directory / _FILE, title, changes, echo, replaces=is_new_key)
 
 
 def _new_registers(card: InstitutionCard, genesis: Genesis) -> list[dict[str, object]]:
@@ -72,7 +72,7 @@ def _new_registers(card: InstitutionCard, genesis: Genesis) -> list[dict[str, ob
 
 
 def _write(
-    path: Path, title: str, changes: Sequence[dict[str, object]], say: NoteCallback, *, replaces: bool = False
+    path: Path, title: str, changes: Sequence[dict[str, object]], echo: NoteCallback, *, replaces: bool = False
 ) -> Path:
     text = toml_lines({"title": title}) + "".join(f"\n[[change]]\n{toml_lines(change)}" for change in changes)
     if path.exists() and path.read_bytes() == text.encode():
@@ -80,5 +80,5 @@ def _write(
     if replaces or not path.exists():  # Who joins again for newer addresses keeps the file that it has.
         write_durably(path, text.encode())
     else:
-        say(f"{path} is kept, although the card asks for something else; to renew it, delete it and join again")
+        echo(f"{path} is kept, although the card asks for something else; to renew it, delete it and join again")
     return path

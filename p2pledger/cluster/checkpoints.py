@@ -37,7 +37,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 _T = TypeVar("_T")
 _REST_S: Final = 60.0
 """The time limit for the nodes to become idle."""
-_LOOK_S: Final = 0.005
+_POLL_S: Final = 0.005
 """The polling interval while waiting for the nodes to become idle."""
 _CLOSE_S: Final = 10.0
 """The seconds that a node gets to close its files before it is killed."""
@@ -91,7 +91,7 @@ class Worlds:
                 await self._refuse_external_nodes()
                 added = added_nodes(folder_of(directory, name))
                 if added == nodes.added and await self._is_now(world):  # Whoever only looked has changed nothing.
-                    await self._tell_clients(name)
+                    await self._notify_clients(name)
                     return found
                 names = await trio.to_thread.run_sync(nodes_to_restore, directory, name, nodes.consortium.genesis)
                 await trio.to_thread.run_sync(prepare, directory, names, name)
@@ -103,7 +103,7 @@ class Worlds:
                     await self._open(nodes)
                     raise
                 nodes.gather_added()
-                await self._tell_clients(name)
+                await self._notify_clients(name)
                 nodes.ahead_ms, nodes.faults, nodes.skipped_ms = world.ahead_ms, world.faults, (0, 0)
                 await self._open(nodes)
         return found
@@ -127,11 +127,11 @@ class Worlds:
         """
         connected: dict[bytes, str] = {}
 
-        async def ask(node: Node) -> None:
+        async def query(node: Node) -> None:
             with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
                 connected.update(await node.sessions())
 
-        await _of_all((node for node in self._nodes if node.is_ready), ask)
+        await _of_all((node for node in self._nodes if node.is_ready), query)
         if external := connected.keys() - {node.key for node in self._nodes}:
             raise InvalidInput(
                 "the snapshot cannot be restored, because every connected node must be reset",
@@ -167,7 +167,7 @@ class Worlds:
         with trio.move_on_after(_REST_S):
             while True:
                 if rests and _one_of(await _of_all(nodes, Node.standing)) is None:
-                    await trio.sleep(_LOOK_S)
+                    await trio.sleep(_POLL_S)
                     continue
                 standings = await _of_all(nodes, Node.close)
                 if not rests or _one_of(standings):
@@ -180,7 +180,7 @@ class Worlds:
             code="timeout",
         )
 
-    async def _tell_clients(self, name: str) -> None:
+    async def _notify_clients(self, name: str) -> None:
         common = self._common_heights.get(name, 0)
         self._common_heights = {one: min(common, height) for one, height in self._common_heights.items()}
         for client in tuple(self._clients):
@@ -211,20 +211,20 @@ async def _close(node: Node) -> None:
         await node.kill()
 
 
-async def _of_all(nodes: Iterable[Node], ask: Callable[[Node], Awaitable[_T]]) -> list[_T]:
+async def _of_all(nodes: Iterable[Node], query: Callable[[Node], Awaitable[_T]]) -> list[_T]:
     """Ask all nodes concurrently, and return their answers. Raise the first NodeFailed after all have finished."""
     found: list[_T] = []
     failures: list[NodeFailed] = []
 
-    async def tell(node: Node) -> None:
+    async def report(node: Node) -> None:
         try:
-            found.append(await ask(node))
+            found.append(await query(node))
         except NodeFailed as failure:
             failures.append(failure)
 
     async with trio.open_nursery() as nursery:
         for node in nodes:
-            nursery.start_soon(tell, node)
+            nursery.start_soon(report, node)
     if failures:
         raise failures[0]
     return found

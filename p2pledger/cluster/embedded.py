@@ -204,9 +204,9 @@ async def _wait_in_asyncio(future: futures.Future[Any]) -> None:
     """
     loop, done = asyncio.get_running_loop(), asyncio.Event()
 
-    def tell(_: futures.Future[Any]) -> None:
+    def report(_: futures.Future[Any]) -> None:
         with suppress(RuntimeError):  # The loop is closed.
             loop.call_soon_threadsafe(done.set)
 
-    future.add_done_callback(tell)
+    future.add_done_callback(report)
     await done.wait()

@@ -117,13 +117,13 @@ class HostedNode:
         """
         answer: Future[Health] = Future()
 
-        def ask() -> None:
+        def query() -> None:
             assert self._server is not None
             answer.set_result(self._server.health())
 
         self.require_running()
         try:
-            self._token.run_sync_soon(ask)
+            self._token.run_sync_soon(query)
         except trio.RunFinishedError:
             self._thread.join()
             self.require_running()
@@ -193,13 +193,13 @@ class HostedNode:
                 nursery.cancel_scope.cancel()
 
             self._stopping.add_done_callback(in_this_run(stop))
-            with trio.move_on_after(self._ready_within_s) as patience:
+            with trio.move_on_after(self._ready_within_s) as timeout:
                 self._server = server = await nursery.start(run)
                 self.port = server.port
                 await server.wait_ready()
                 self._announce(held)
                 self.started.set_result(None)
-            if patience.cancelled_caught:
+            if timeout.cancelled_caught:
                 why_late = "it is still loading its state" if self._server is None else self._server.health().sentence
                 stop()
         name, where = self.config.name, str(self.config.directory)

@@ -250,7 +250,7 @@ class Cluster:
                 code="leftovers",
             )
         fresh = not is_cluster(self.directory)
-        network = self._asked_network()
+        network = self._requested_network()
         if fresh:
             self._members = self._members or (() if self._has_market else _DEFAULT_MEMBERS)
             kept = [plan.register for plan in self._members] + [*DEPOSITORIES, BANK] * self._has_market
@@ -325,7 +325,7 @@ class Cluster:
     def _follow(self, node: Node) -> None:
         self._nursery.start_soon(self._nodes.follow, node)
 
-    def _asked_network(self) -> str | None:
+    def _requested_network(self) -> str | None:
         """Return the requested manifest's text: "" to remove it, None if unspecified. Raises BadConfiguration."""
         if self._network is None or str(self._network) == NO_NETWORK:
             return None if self._network is None else ""
@@ -338,12 +338,12 @@ class Cluster:
             names = [*consortium.validators, *added_nodes(self.directory)]
             Topology.parse(text, where=str(self._network)).check_names(names)
 
-    def _lay_network(self, asked: str | None) -> None:
+    def _lay_network(self, requested: str | None) -> None:
         """Store or remove the requested network manifest. Each node gets a copy when it starts."""
         kept = self.directory / NETWORK_FILE
-        if asked:
-            write_durably(kept, asked.encode())
-        elif asked is not None:
+        if requested:
+            write_durably(kept, requested.encode())
+        elif requested is not None:
             kept.unlink(missing_ok=True)
         self._nodes.is_shaped = kept.exists()
 
@@ -648,12 +648,12 @@ class Cluster:
         Clients are not affected.
         """
         self._nodes.faults.cut([[self.node(name).name for name in group] for group in groups], list(self._nodes.keys()))
-        self._nodes.tell_faults()
+        self._nodes.send_faults()
 
     def delay(self, one: str, other: str, delay_ms: float) -> None:
         """Add latency in both directions between two nodes, on top of the manifest's."""
         self._nodes.faults.delay(self.node(one).name, self.node(other).name, delay_ms)
-        self._nodes.tell_faults()
+        self._nodes.send_faults()
 
     def loss(self, name: str, loss_percent: float, *, to: str = "") -> None:
         """Simulate packet loss on all links of a node, or on its link ``to`` another node; 0 ends the loss.
@@ -662,17 +662,17 @@ class Cluster:
         again, and no message is dropped.
         """
         self._nodes.faults.loss(self.node(name).name, loss_percent, to and self.node(to).name)
-        self._nodes.tell_faults()
+        self._nodes.send_faults()
 
     def bandwidth(self, name: str, bandwidth_mbit: float) -> None:
         """Set a node's uplink bandwidth; 0 means unlimited."""
         self._nodes.faults.bandwidth(self.node(name).name, bandwidth_mbit)
-        self._nodes.tell_faults()
+        self._nodes.send_faults()
 
     def skew(self, name: str, skew_ms: float) -> None:
         """Offset a node's clock. A negative value puts it behind."""
         self._nodes.faults.skew(self.node(name).name, skew_ms)
-        self._nodes.tell_faults()
+        self._nodes.send_faults()
 
     def pause(self, name: str) -> None:
         """Suspend a node's process, with its sessions open, until ``heal`` or ``restart``."""
@@ -687,7 +687,7 @@ class Cluster:
         for node in self._nodes:
             node.resume()
         self._nodes.faults = Faults()
-        self._nodes.tell_faults()
+        self._nodes.send_faults()
 
     # --- clients ----------------------------------------------------------------------------------------------------
 

@@ -252,27 +252,27 @@ class Node(ABC):
 
     async def stats(self) -> NodeStats:
         """Return the node's resource usage and traffic. Raises NodeFailed if it is not running."""
-        values = await self._ask("stats")
+        values = await self._query("stats")
         return NodeStats(float(values["cpu_s"]), int(values["bytes_in"]), int(values["bytes_out"]), values["height"])
 
     async def standing(self) -> ChainStatus:
         """Return the node's final block, and whether it is idle. Raises NodeFailed if it is not running."""
-        return ChainStatus(**await self._ask("standing"))
+        return ChainStatus(**await self._query("standing"))
 
     async def sessions(self) -> dict[bytes, str]:
         """Return the names of the nodes that are connected to it, by key. NodeFailed if it is not running."""
-        return {bytes.fromhex(key): name for key, name in (await self._ask("sessions")).items()}
+        return {bytes.fromhex(key): name for key, name in (await self._query("sessions")).items()}
 
     async def close(self) -> ChainStatus:
         """Make the node close its sockets and files until the next ``spawn``, and return its final block.
 
         The node must be running, and have reported that it is ready. Raises NodeFailed if it ends instead.
         """
-        standing = ChainStatus(**await self._ask("close", "closed"))
+        standing = ChainStatus(**await self._query("close", "closed"))
         self.is_closed = True
         return standing
 
-    async def _ask(self, order: str, answer: str = "") -> Any:
+    async def _query(self, order: str, answer: str = "") -> Any:
         async with self._asking:
             if self._control < 0 or self.is_paused or self.is_closed:
                 raise NodeFailed(f"node {self.name} is not running", where=str(self.log))
@@ -315,7 +315,7 @@ class Node(ABC):
                 return " | ".join(tail)
         return ""
 
-    def tell_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
+    def send_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
         """Send the node its peers' addresses, as a mapping from hexadecimal key to (host, port).
 
         Nothing happens if the node has just died.
@@ -323,7 +323,7 @@ class Node(ABC):
         if self._control >= 0:
             self._order({"peers": {key: list(place) for key, place in peers.items()}})
 
-    def shun(self, keys: Sequence[bytes]) -> None:
+    def ban(self, keys: Sequence[bytes]) -> None:
         """Make the node refuse sessions with these keys until the next call. A restart clears the list."""
         if self._control >= 0:
             self._order({"shun": [key.hex() for key in keys]})

@@ -19,7 +19,7 @@ from p2pledger.engine.rpc.health import Health
 from p2pledger.primitives.errors import P2PLedgerError
 
 NO_ANSWER: Final = "no_answer"
-_PATIENCE_S: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 
 
 async def states_of(directory: Path) -> dict[str, tuple[str, str]]:
@@ -32,7 +32,7 @@ async def states_of(directory: Path) -> dict[str, tuple[str, str]]:
 
 def state_of(health: Health | None) -> tuple[str, str]:
     if health is None:
-        return NO_ANSWER, f"it runs, and did not answer within {_PATIENCE_S:.0f} s"
+        return NO_ANSWER, f"it runs, and did not answer within {_TIMEOUT_S:.0f} s"
     return health.state, health.sentence
 
 
@@ -40,9 +40,9 @@ async def healths_of(directory: Path) -> dict[str, Health | None]:
     """Return the health of each node that runs, by name; None for one that hangs."""
     states: dict[str, Health | None] = {}
 
-    async def ask(remote: RemoteNetwork, name: str) -> None:
+    async def query(remote: RemoteNetwork, name: str) -> None:
         states[name] = None
-        with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
+        with trio.move_on_after(_TIMEOUT_S), suppress(P2PLedgerError):
             async with remote.connect(node=name) as client:
                 try:
                     states[name] = await health_of(client)
@@ -54,7 +54,7 @@ async def healths_of(directory: Path) -> dict[str, Health | None]:
         if institution.card.has_node:
             states[institution.card.name] = None
             try:
-                with trio.move_on_after(_PATIENCE_S):
+                with trio.move_on_after(_TIMEOUT_S):
                     states[institution.card.name], _ = await status_of(institution, compare=False)
             except CannotConnect:
                 return {}
@@ -63,5 +63,5 @@ async def healths_of(directory: Path) -> dict[str, Health | None]:
         async with trio.open_nursery() as nursery:
             for node in state.nodes:
                 if node.is_alive and node.port:
-                    nursery.start_soon(ask, remote, node.name)
+                    nursery.start_soon(query, remote, node.name)
     return dict(sorted(states.items()))

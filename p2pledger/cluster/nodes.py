@@ -45,8 +45,8 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import suggest_name
 
 HOST: Final = "127.0.0.1"
-_LOOK_EVERY_S: Final = 0.2
-_OBSERVER_PATIENCE_S: Final = 5.0
+_POLL_INTERVAL_S: Final = 0.2
+_OBSERVER_TIMEOUT_S: Final = 5.0
 """How long a start waits for nodes without a seat, once the validators are ready."""
 _NODES_PER_CORE: Final = 8
 """The number of nodes per core beyond which the start timeout grows in proportion, since starting is CPU-bound."""
@@ -188,11 +188,11 @@ class Nodes:
 
         crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * processor_count()))
         within_s = within_s or self._ready_within_s * crowding
-        with trio.move_on_after(within_s) as patience:
+        with trio.move_on_after(within_s) as timeout:
             if await side_by_side(self._spawn) and await side_by_side(Node.wait_listening):
                 self.save_state()
-                self.tell_faults()
-                self.tell_peers()
+                self.send_faults()
+                self.send_peers()
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._until_in_vain, nodes, failures, nursery.cancel_scope)
                     await side_by_side(Node.wait_ready)
@@ -200,7 +200,7 @@ class Nodes:
         self.save_state()
         if too_many():
             raise self._too_many(failures)
-        if patience.cancelled_caught:
+        if timeout.cancelled_caught:
             late = [node.name for node in nodes if node.state == "starting"]
             raise P2PLedgerError(
                 f"{', '.join(late)} did not get ready within {within_s:g} s",
@@ -220,8 +220,8 @@ class Nodes:
             if not late:
                 waiting.cancel()
             elif seated and not late & seated:
-                waiting.deadline = min(waiting.deadline, trio.current_time() + _OBSERVER_PATIENCE_S)
-            await trio.sleep(_LOOK_EVERY_S)
+                waiting.deadline = min(waiting.deadline, trio.current_time() + _OBSERVER_TIMEOUT_S)
+            await trio.sleep(_POLL_INTERVAL_S)
 
     async def _spawn(self, node: Node) -> None:
         """Start one node. Raises BadConfiguration if its key or configuration is invalid, or it has a safety stop."""
@@ -298,12 +298,12 @@ class Nodes:
     def _places(self) -> dict[bytes, tuple[str, int]]:
         return {node.key: (HOST, node.port) for node in self if node.port and node.is_running}
 
-    def tell_peers(self) -> None:
+    def send_peers(self) -> None:
         places, known = self._places(), self._neighbours() if self._degree else None
         for node in self:
             if node.is_running:
                 others = {key for key in places if key != node.key} if known is None else known[node.key]
-                node.tell_peers({key.hex(): places[key] for key in places if key in others})
+                node.send_peers({key.hex(): places[key] for key in places if key in others})
 
     def _neighbours(self) -> dict[bytes, set[bytes]]:
         """Return each node's peers in a network with limited connections, by key.
@@ -356,9 +356,9 @@ class Nodes:
         self.ahead_ms += by_ms
         for node in self:
             node.skip_time(*self.skipped_ms)
-        self.tell_faults()
+        self.send_faults()
 
-    def tell_faults(self) -> None:
+    def send_faults(self) -> None:
         """Send each node its injected faults. A node that has just started knows of none."""
         faults, keys = self.faults, self.keys()
         # A node applies the manifest's cuts itself, but only to the founders.
@@ -366,7 +366,7 @@ class Nodes:
         for node in self:
             name = node.name
             cut_off = [other for other in self.added if manifest is not None and manifest.is_cut(name, other)]
-            node.shun([keys[other] for other in (*faults.strangers_of(name), *cut_off) if other in keys])
+            node.ban([keys[other] for other in (*faults.strangers_of(name), *cut_off) if other in keys])
             node.trouble(faults.delays_from(name), faults.bandwidths_mbit.get(name), faults.losses_from(name, keys))
             node.skew(self.ahead_ms + faults.skews_ms.get(name, 0.0))
         self.save_state()

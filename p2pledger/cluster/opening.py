@@ -21,7 +21,7 @@ from p2pledger.primitives.market.instruments import Accredit, Describe, Instrume
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import AssetKind, asset_id, register_code, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 _ISIN_CHARACTERS: Final = 12

@@ -64,7 +64,7 @@ async def fetch_holding_proof(
             continue
         needed = max(0, header.epoch - 1)
         if len(turns) < needed:
-            turns = await _turns_of(client, genesis, header.epoch)
+            turns = await _validator_set_proofs_of(client, genesis, header.epoch)
         finality = FinalityProof(genesis.encode(), turns[:needed], (header.encode(),), answer.finalisation)
         data = HoldingProof(finality.encode(), account, asset, answer.proofs).encode()
         check_holding(data, genesis.hash)
@@ -74,7 +74,7 @@ async def fetch_holding_proof(
     )
 
 
-async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[ValidatorSetProof, ...]:
+async def _validator_set_proofs_of(client: Client, genesis: Genesis, epoch: int) -> tuple[ValidatorSetProof, ...]:
     turns: list[ValidatorSetProof] = []
     try:
         await fetch_validator_proofs(client, ValidatorChain(genesis), epoch, turns.append)

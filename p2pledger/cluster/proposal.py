@@ -25,7 +25,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import require_text
 
-_MOST_WEIGHT: Final = 2**32 - 1
+_MAX_WEIGHT: Final = 2**32 - 1
 _SCHEMA: Final = "p2pledger.validators.proposal/1"
 
 
@@ -59,7 +59,7 @@ class Proposal(SignedProposal):
             seats = tuple(
                 Validator(
                     parse_hex(key, 32),
-                    require_number_within(weight, f"the weight of {name}", 1, _MOST_WEIGHT),
+                    require_number_within(weight, f"the weight of {name}", 1, _MAX_WEIGHT),
                     require_text(name, "a name"),
                 )
                 for key, weight, name in parse_rows(values["seats"], "its seats", 3)

@@ -12,7 +12,7 @@ from p2pledger.market.conditions.rulebook import BOOK
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) -> list[Operation]:

@@ -20,7 +20,7 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.text.dates import time_text
 
-_LEAST_AHEAD_MS: Final = 1_000
+_MIN_AHEAD_MS: Final = 1_000
 """How far a block's time may be ahead of the machine's clock before the cluster's clocks are moved forward."""
 
 
@@ -97,7 +97,7 @@ def ledger_ahead_ms(stores: Iterable[Path], at_least_ms: int = 0) -> int:
         if data is not None:
             newest_ms = max(newest_ms, Block.decode(data).header.time_ms)
     ahead_ms = newest_ms - time.time_ns() // 1_000_000
-    return ahead_ms if ahead_ms > at_least_ms + _LEAST_AHEAD_MS else at_least_ms
+    return ahead_ms if ahead_ms > at_least_ms + _MIN_AHEAD_MS else at_least_ms
 
 
 def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str], validators: Validators | None = None) -> str:

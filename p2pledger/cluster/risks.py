@@ -123,8 +123,8 @@ async def _accepted_changes(client: Client) -> list[to.Change]:
         page = (await client.proposals(after=after)).statement
         for line in page.lines:
             if line.status is ProposalStatus.ACCEPTED:
-                told = (await client.proposal(line.number)).statement
-                changes += map(to.decode_change, told.options[told.winner - 1].changes)
+                response = (await client.proposal(line.number)).statement
+                changes += map(to.decode_change, response.options[response.winner - 1].changes)
         if not (after := page.next):
             break
     return changes

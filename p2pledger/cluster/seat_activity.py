@@ -38,7 +38,7 @@ async def poll_validators(
     fixed = institution.fixed_addresses()
     healths: dict[bytes, Health] = {}
 
-    async def ask(key: bytes) -> None:
+    async def query(key: bytes) -> None:
         contact = contacts.by_key.get(key)
         host, port = fixed.get(key) or host_and_port(contact.address if contact else card.address)
         with trio.move_on_after(_ANSWER_TIMEOUT_S), suppress(P2PLedgerError):
@@ -47,7 +47,7 @@ async def poll_validators(
 
     async with trio.open_nursery() as nursery:
         for key in keys:
-            nursery.start_soon(ask, key)
+            nursery.start_soon(query, key)
     return healths
 
 

@@ -29,7 +29,7 @@ from p2pledger.engine.server.validator_queries import state_root_after
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import P2PLedgerError
 
-_PATIENCE_S: Final = 6.0
+_TIMEOUT_S: Final = 6.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,10 +56,10 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
     contacts = {one.key: one for one in institution.contacts()}
     name, own, lines = institution.card.name, institution.local_endpoint(), list[PeerLine]()
 
-    async def ask(place: Endpoint) -> None:
+    async def query(place: Endpoint) -> None:
         contact = contacts[place.node_key or b""]
         line = PeerLine(contact.name, contact.address, contact.region)
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_TIMEOUT_S):
             try:
                 async with Queries.connect(
                     place.host, place.port, genesis, keypair, name=name, node_key=place.node_key
@@ -78,7 +78,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
             async with trio.open_nursery() as nursery:
                 for _, place in other_endpoints(institution) if compare else ():
                     if place.node_key in contacts:
-                        nursery.start_soon(ask, place)
+                        nursery.start_soon(query, place)
     except CannotConnect as error:
         last = last_message(institution.node_folder / "node.log")
         raise CannotConnect(

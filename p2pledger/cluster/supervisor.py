@@ -30,8 +30,8 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
         async with stream:
             try:
                 with trio.fail_after(_LINE_TIMEOUT_S):
-                    asked = await read_line(stream)
-                answer, is_last = await _obey(cluster, asked, partial(_tell_progress, stream))
+                    requested = await read_line(stream)
+                answer, is_last = await _execute_request(cluster, requested, partial(_report_progress, stream))
                 await stream.send_all(json.dumps(answer).encode() + b"\n")
             except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ValueError):
                 return  # whoever asked is gone, or speaks something else
@@ -62,22 +62,22 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
     return reason
 
 
-def _tell_progress(stream: trio.SocketStream, sentence: str) -> None:
+def _report_progress(stream: trio.SocketStream, sentence: str) -> None:
     """Send a progress message to the requesting terminal without blocking. A terminal that has left is ignored."""
     with suppress(OSError):
         os.write(stream.socket.fileno(), json.dumps({"progress": sentence}).encode() + b"\n")
 
 
-async def _obey(
-    cluster: Cluster, asked: dict[str, Any], on_progress: Callable[[str], None]
+async def _execute_request(
+    cluster: Cluster, requested: dict[str, Any], on_progress: Callable[[str], None]
 ) -> tuple[dict[str, Any], bool]:
     """Execute one request. Return its answer, and whether it is the last request."""
     try:
-        node = str(asked.get("node", ""))
-        match asked.get("do"):
+        node = str(requested.get("node", ""))
+        match requested.get("do"):
             case "add":
-                observer, roles = bool(asked["observer"]), [str(role) for role in asked["roles"]]
-                timeout_s = float(asked["timeout_s"])
+                observer, roles = bool(requested["observer"]), [str(role) for role in requested["roles"]]
+                timeout_s = float(requested["timeout_s"])
                 await cluster.add(node, observer=observer, roles=roles, timeout_s=timeout_s, on_progress=on_progress)
             case "kill":
                 await cluster.kill(node)
@@ -86,15 +86,15 @@ async def _obey(
             case "stop":
                 await cluster.stop(node)
             case "partition":
-                cluster.cut(*[[str(name) for name in group] for group in asked["groups"]])
+                cluster.cut(*[[str(name) for name in group] for group in requested["groups"]])
             case "delay":
-                cluster.delay(node, str(asked["other"]), float(asked["amount"]))
+                cluster.delay(node, str(requested["other"]), float(requested["amount"]))
             case "loss":
-                cluster.loss(node, float(asked["amount"]), to=str(asked["other"]))
+                cluster.loss(node, float(requested["amount"]), to=str(requested["other"]))
             case "bandwidth":
-                cluster.bandwidth(node, float(asked["amount"]))
+                cluster.bandwidth(node, float(requested["amount"]))
             case "skew":
-                cluster.skew(node, float(asked["amount"]))
+                cluster.skew(node, float(requested["amount"]))
             case "pause":
                 cluster.pause(node)
             case "snapshot":
@@ -102,7 +102,7 @@ async def _obey(
             case "restore":
                 await cluster.restore(node)
             case "advance":
-                time_ms = await cluster.fast_forward(str(asked["when"]), timeout_s=float(asked["timeout_s"]))
+                time_ms = await cluster.fast_forward(str(requested["when"]), timeout_s=float(requested["timeout_s"]))
                 return {"ok": True, "note": str(time_ms)}, False
             case "heal":
                 cluster.heal()
@@ -111,13 +111,19 @@ async def _obey(
             case unknown:
                 raise InvalidInput(f"request {unknown!r} is unknown", code="unknown_request")
     except P2PLedgerError as error:
-        told = {"code": error.code, "what": error.what, "where": error.where, "why": error.why, "hint": error.hint}
-        return {"error": told}, False
+        values = {"code": error.code, "what": error.what, "where": error.where, "why": error.why, "hint": error.hint}
+        return {"error": values}, False
     except OSError as error:  # A full disk must not end the nodes that still run.
         where, why = str(error.filename or ""), error.strerror or str(error)
-        told = {"code": "disk", "what": "a file cannot be used", "where": where, "why": why, "hint": ""}
-        return {"error": told}, False
+        values = {"code": "disk", "what": "a file cannot be used", "where": where, "why": why, "hint": ""}
+        return {"error": values}, False
     except (KeyError, TypeError, ValueError) as error:
-        told = {"code": "bad_request", "what": "the request is malformed", "where": "", "why": repr(error), "hint": ""}
-        return {"error": told}, False
+        values = {
+            "code": "bad_request",
+            "what": "the request is malformed",
+            "where": "",
+            "why": repr(error),
+            "hint": "",
+        }
+        return {"error": values}, False
     return {"ok": True}, False

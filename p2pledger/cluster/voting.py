@@ -20,7 +20,7 @@ from p2pledger.primitives.market.changes import Change
 from p2pledger.primitives.market.governance import CastVote, Option, Propose, WithdrawProposal
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import time_text
 
 _POLL_S: Final = 0.05
@@ -94,9 +94,9 @@ class Voters:
 
         Raises ``Refused`` if all these votes fail, such as for their fees.
         """
-        told = (await self._client.proposal(identifier=identifier)).statement
+        response = (await self._client.proposal(identifier=identifier)).statement
         votes: list[TransactionIntent] = []
-        for voter in told.voters if told.proposal.status is ProposalStatus.OPEN else ():
+        for voter in response.voters if response.proposal.status is ProposalStatus.OPEN else ():
             if voter.ranking is None:
                 vote = CastVote(voter.account, identifier, (1,))
                 with suppress(InvalidInput):  # Its key is not here.
@@ -115,13 +115,13 @@ class Voters:
         """
         await self.cast_votes(identifier)
         while True:
-            told = (await self._client.proposal(identifier=identifier)).statement
-            line = told.proposal
+            response = (await self._client.proposal(identifier=identifier)).statement
+            line = response.proposal
             if line.status is ProposalStatus.ENACTED:
                 return line
             what = f"proposal {line.number} ({line.title})"
             if line.status is ProposalStatus.OPEN:
-                missing = ", ".join(voter.name for voter in told.voters if voter.ranking is None)
+                missing = ", ".join(voter.name for voter in response.voters if voter.ranking is None)
                 hint = f"Repeat this after their votes: p2pledger network proposal vote {line.number} yes --by NAME"
                 why = f"the cluster cannot vote on behalf of {missing}"
                 raise P2PLedgerError(f"{what} needs more votes", why=why, hint=hint, code="proposal_pending")

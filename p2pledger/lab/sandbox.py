@@ -64,7 +64,7 @@ from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.amendments import encode_terms, with_guard
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000

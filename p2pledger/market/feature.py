@@ -22,14 +22,14 @@ from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
 from p2pledger.market.reading.indexes import Index, by_table
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.schema.forms import Operation, SchemaFields
+from p2pledger.primitives.schema.schemas import Operation, SchemaFields
 
 _T = TypeVar("_T")
 
@@ -99,7 +99,7 @@ class View:
     name: str
     respond: Callable[[Reading, Fields], object]
     arguments: SchemaFields
-    audience: Tells
+    audience: Visibility
     facts: Callable[[Any], dict[str, str]] | None = None
 
 

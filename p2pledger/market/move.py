@@ -137,13 +137,13 @@ def _move(books: Books, block: BlockContext, movement: Movement, known: tuple[Gu
     if may_refuse and movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
         for supply_guard in SUPPLY_GUARDS:
             if _exists(supply_guard, block):
-                supply_guard.judge(books, block, movement)
-    asked = _asked(guards, movement.cause) if may_refuse else []
+                supply_guard.validate(books, block, movement)
+    requested = _asked(guards, movement.cause) if may_refuse else []
     if source is not None:
-        for guard in asked:
+        for guard in requested:
             guard.leaving(books, block, movement)
     if target is not None and changes_hands:
-        for guard in asked:
+        for guard in requested:
             guard.entering(books, block, movement)
 
     if source is not None:
@@ -163,7 +163,7 @@ def _move(books: Books, block: BlockContext, movement: Movement, known: tuple[Gu
             move(books, block, consequence)
 
 
-def ask_guards(books: Books, block: BlockContext, movement: Movement, account: bytes) -> None:
+def validate_with_guards(books: Books, block: BlockContext, movement: Movement, account: bytes) -> None:
     """Have the guards validate one account's side of a voluntary movement, without making it."""
     asset_flags, account_flags = require_asset(books, movement.asset).flags, require_account(books, account).flags
     for guard in GUARDS if asset_flags or account_flags else ():
@@ -183,10 +183,10 @@ def require_movable(books: Books, block: BlockContext, movement: Movement, *, ha
     if movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
         for supply_guard in SUPPLY_GUARDS:
             if _exists(supply_guard, block):
-                supply_guard.judge(books, block, movement)
+                supply_guard.validate(books, block, movement)
     for account in dict.fromkeys((movement.source, movement.target)):
         if account is not None:
-            ask_guards(books, block, movement, account)
+            validate_with_guards(books, block, movement, account)
     require_not_frozen_for_all(books, block, movement.asset)
     if movement.source is not None and movement.source_spot.reference and not has_prior_right:
         require_no_waiting_order(books, block, movement.asset, movement.source, movement.source_spot)

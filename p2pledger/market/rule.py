@@ -16,7 +16,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import MAX_RULE_BYTES, Reason, reason_message
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 OperationT = TypeVar("OperationT", bound=Operation, contravariant=True)
 

@@ -305,7 +305,7 @@ struct p2l_written {
 };
 /* What moved for instructions, offers that were taken and trading orders: of each movement P2L_MOVED bytes, the big-endian index
  * of the transaction, the operation, the buckets that units left and came to, the identifier of the instruction, offer or order,
- * asset, giver, taker and the big-endian amount. */
+ * asset, deliverer, receiver and the big-endian amount. */
 enum { P2L_MOVED = 4 + 3 + 32 + 16 + 32 + 32 + 8 };
 struct p2l_moved {
     uint64_t cost; /* of the scheduled tasks that ran */

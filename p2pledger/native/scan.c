@@ -21,7 +21,7 @@ const char *p2l_refusal_name(int refusal)
     return NAMES[refusal >= 0 && refusal <= P2L_EMPTY ? refusal : 0];
 }
 
-/* The schemas of the operations (docs/reference/protocol/transactions.md), as primitives/schema/forms.py lists them. */
+/* The schemas of the operations (docs/reference/protocol/transactions.md), as primitives/schema/schemas.py lists them. */
 enum {
     FIELD_BYTES,            /* least .. most of them */
     FIELD_BYTES_OR_NOTHING, /* most, or none */

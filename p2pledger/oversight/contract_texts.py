@@ -24,7 +24,7 @@ from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.contract_texts import ContractTexts
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 
 __all__ = ["ContractText", "TextCheck", "check_contract_text", "encode_terms", "write_contract_text"]
 

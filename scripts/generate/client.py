@@ -12,7 +12,7 @@ from pathlib import Path
 
 from p2pledger.market.catalogue import RULES
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from scripts.generate import PACKAGE, notice
 from scripts.generate.operations_stub import operations_stub
 

@@ -65,7 +65,7 @@ from p2pledger.market.features.settlement.matching.match_index import (
     USUAL_TOLERANCE_BITS,
 )
 from p2pledger.market.features.settlement.matching.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
-from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPARTS, MOST_NEIGHBOURS
+from p2pledger.market.features.settlement.matching.terms import MAX_COUNTERPARTS, MAX_NEIGHBOURS
 from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.queue.floods import FLOOD_SLOT_MS, FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
 from p2pledger.market.features.settlement.queue.rows import (
@@ -113,7 +113,7 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RoleNumbe
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
-from p2pledger.primitives.schema.forms import operation_name, schema_history_of
+from p2pledger.primitives.schema.schemas import operation_name, schema_history_of
 from p2pledger.primitives.text.rates import NO_RATE
 from scripts.generate import NATIVE, notice
 
@@ -127,10 +127,10 @@ def header() -> str:
     limits = {
         "EXPIRY_BUSINESS_DAYS": EXPIRY_BUSINESS_DAYS,
         "MAX_UNMATCHED_DAYS": MAX_UNMATCHED_DAYS,
-        "MOST_COUNTERPARTS": MOST_COUNTERPARTS,
+        "MAX_COUNTERPARTS": MAX_COUNTERPARTS,
         "MAX_SIMILAR": MAX_SIMILAR,
         "MAX_CANDIDATES": MAX_CANDIDATES,
-        "MOST_NEIGHBOURS": MOST_NEIGHBOURS,
+        "MAX_NEIGHBOURS": MAX_NEIGHBOURS,
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,
         "ACTIONS_ACTION": ActionRow.kind,

@@ -17,7 +17,7 @@ from p2pledger.primitives.notation.descriptions import describe_expected
 from p2pledger.primitives.notation.meanings import default_text, field_docstring
 from p2pledger.primitives.reasons import REASONS
 from p2pledger.primitives.schema.fields import Field, Salt, Shape
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row, SchemaFields, operation_name
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row, SchemaFields, operation_name
 from scripts.generate import DOCS
 from scripts.generate.markdown import DO_NOT_EDIT, section_files
 

@@ -14,7 +14,7 @@ from p2pledger.client.api.market import EXTRA_FIELDS, IMPLIED_FIELDS
 from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
 from p2pledger.primitives.notation.operations import is_optional_field
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
-from p2pledger.primitives.schema import forms as f
+from p2pledger.primitives.schema import schemas as f
 from p2pledger.primitives.schema.amendments import stated_fields
 from p2pledger.primitives.schema.fields import (
     Account,

@@ -16,7 +16,7 @@ from p2pledger.market.overview.views import AUDIENCES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.schema.forms import Operation, operation_name, schema_versions
+from p2pledger.primitives.schema.schemas import Operation, operation_name, schema_versions
 from scripts.generate.operations import place_of
 
 UNDESCRIBED = "(describe this)"

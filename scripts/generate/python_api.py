@@ -17,7 +17,7 @@ import p2pledger
 from p2pledger.client.api.generated.operations import Operations
 from p2pledger.primitives.notation.meanings import field_docstring
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from scripts.generate import DOCS
 from scripts.generate.markdown import cell, page_text, paragraphs, section_files
 from scripts.generate.operations import place_of

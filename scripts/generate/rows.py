@@ -16,7 +16,7 @@ from p2pledger.market.conditions.order_effects import Attachment, OrderOver
 from p2pledger.market.holdings.buckets import Spot
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.schema.fields import Anything, Choice, Field, SigningPolicy, Word, added_members
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.schemas import (
     ListOf,
     Maybe,
     Operation,

@@ -6,7 +6,7 @@ from typing import Any
 
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.schema.fields import Shape
-from p2pledger.primitives.schema.forms import Operation, encodings_of, operation_name
+from p2pledger.primitives.schema.schemas import Operation, encodings_of, operation_name
 from scripts.generate import NATIVE, PACKAGE, notice
 
 ORIGIN = notice("schemas")

@@ -68,7 +68,7 @@ def codes_table() -> Iterator[str]:
 def readers_table() -> list[str]:
     """Who may read each query, view and table in a closed network."""
 
-    def listed(told: Mapping[Any, Any], tells: readers.Tells) -> str:
+    def listed(told: Mapping[Any, Any], tells: readers.Visibility) -> str:
         names = [item.name if isinstance(item, Table) else item for item, what in told.items() if what is tells]
         return ", ".join(f"`{name}`" for name in names)
 
@@ -76,8 +76,8 @@ def readers_table() -> list[str]:
         f"`{Table(table).name}`" for table, what in readers.TABLES.items() if isinstance(what, readers.Keyed)
     )
     lines = ["| disclosed | queries | views | tables |", "|---|---|---|---|"]
-    for tells in readers.Tells:
-        tables = keyed if tells is readers.Tells.OWN else listed(readers.TABLES, tells)
+    for tells in readers.Visibility:
+        tables = keyed if tells is readers.Visibility.OWN else listed(readers.TABLES, tells)
         lines.append(f"| {tells.value} | {listed(readers.QUERIES, tells)} | {listed(AUDIENCES, tells)} | {tables} |")
     return lines
 

@@ -32,7 +32,7 @@ async def test_a_lie_in_each_kind_of_an_index_s_answers_is_outvoted(p2pledger, t
         account, wire = cluster.consortium.account("broker-1"), Wire(monkeypatch)
         async with connect(office) as ledger:
             paid = [(await ledger.transfer("broker-1", "broker-2", CASH, amount)).check() for amount in (1, 2, 3)]
-            index, start = await connect_index(ledger.client, patience_s=30), (paid[0].height, b"", 0)
+            index, start = await connect_index(ledger.client, max_wait_s=30), (paid[0].height, b"", 0)
             await index.wait_for_height(paid[-1].height, wait_ms=20_000)
             samples = {
                 "outcomes": ((paid[0].id,),),

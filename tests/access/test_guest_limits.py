@@ -12,7 +12,7 @@ from p2pledger.engine.network.transport.callers import Caller
 from p2pledger.engine.network.transport.guests import GuestLimits
 from p2pledger.market.overview.views import AUDIENCES
 from p2pledger.market.reading.guests import GUEST_VIEWS
-from p2pledger.market.reading.readers import Reader, Tells
+from p2pledger.market.reading.readers import Reader, Visibility
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import BadConfiguration
@@ -61,7 +61,7 @@ def test_party_access_needs_rules_version_8_and_a_network_with_members():
 
 
 def test_the_lists_name_existing_views_and_routes():
-    assert {AUDIENCES[name] for name in GUEST_VIEWS} == {Tells.PUBLIC}
+    assert {AUDIENCES[name] for name in GUEST_VIEWS} == {Visibility.PUBLIC}
     assert {each.path for each in RESOURCES} >= guests._READS | guests._WRITES
 
 

@@ -43,7 +43,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
                 policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
                 return ledger.do("set_policy", account="B", policy=policy).check().height
 
-        async def ask_index(key):
+        async def query_index(key):
             try:
                 async with IndexClient.connect("127.0.0.1", port, genesis, key, name="B") as index:
                     await index.query("at", 1, "holdings", (account,))
@@ -53,7 +53,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
 
         def results(key):
             paths = "parties/B/positions", f"proofs/holdings/B/{CASH}"
-            return trio.run(ask_index, key), *(
+            return trio.run(query_index, key), *(
                 web.ask(f"/api/v1/{x}", **bearer(web, key, "B"))[0].status for x in paths
             )
 

@@ -48,7 +48,7 @@ async def start_indexes(cluster, count):
         await cluster.restart(name)
     for name in names:
         async with connect(cluster.directory, node=name) as ledger:
-            (await connect_index(ledger.client, patience_s=30)).end_node_session()
+            (await connect_index(ledger.client, max_wait_s=30)).end_node_session()
     return names
 
 

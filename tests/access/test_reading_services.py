@@ -18,7 +18,7 @@ from p2pledger.engine.signers import session_keys
 from p2pledger.market.index.past import Past
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY
-from tests.cluster.institutions.market import KEEPER, PATIENCE_S, issue_cash, market_in, pay
+from tests.cluster.institutions.market import KEEPER, TIMEOUT_S, issue_cash, market_in, pay
 from tests.cluster.institutions.units import INSTALLED, get
 from tests.polling import wait_until
 
@@ -67,7 +67,7 @@ def market(tmp_path_factory):
 def test_a_reading_service_sees_no_key_that_transacts(market, file):
     seeds = [each.seed.hex() for each in Institution.load(market.home / "A").keypairs()]
     with unit(market, file, "-e", seeds[0], "-e", seeds[1], market.home / "A", command="grep -rl") as search:
-        code, lines = search.wait(PATIENCE_S), market.said(file).splitlines()
+        code, lines = search.wait(TIMEOUT_S), market.said(file).splitlines()
     # The running node may rename a temporary file between its listing and its search.
     assert [line for line in lines if not re.fullmatch("grep: .*/nodes/A/.*: No such file or directory", line)] == []
     assert code == (2 if lines else 1)
@@ -108,10 +108,10 @@ def test_a_members_followed_export_loses_no_row_at_a_rotation(market):
         assert export.poll() is None, market.said("p2pledger-export")
         market.at("A", "keys", "rotate", "--overlap", 0)
         pay(market, "A", "A", "B", 5)
-        assert export.wait(PATIENCE_S) not in (0, 3)  # So systemd restarts it.
+        assert export.wait(TIMEOUT_S) not in (0, 3)  # So systemd restarts it.
         assert "does not sign for A" in market.said("p2pledger-export")
     with unit(market, "p2pledger-export", *options, "--once") as export:
-        assert export.wait(PATIENCE_S) == 0, market.said("p2pledger-export")
+        assert export.wait(TIMEOUT_S) == 0, market.said("p2pledger-export")
     assert {3, 5} <= amounts()
 
 
@@ -132,7 +132,7 @@ def test_a_clerks_followed_export_ends_at_its_withdrawal(market):
             try:
                 wait_until(lambda: any(lake.glob("movements/**/*.parquet")))
                 ledger.do("set_policy", account="A", policy=f"1 of {own}").check()
-                assert "does not sign for clerk" in export.communicate(timeout=PATIENCE_S)[1]
+                assert "does not sign for clerk" in export.communicate(timeout=TIMEOUT_S)[1]
             finally:
                 export.terminate()
 
@@ -148,7 +148,7 @@ def test_a_reading_service_sees_no_retired_node_key(market, tmp_path):
         assert session_keys.load(folder / "session.key", load_keypair(folder).public_key)[1].is_client_only
         (tmp_path / "A/.node").symlink_to(folder)
         with unit(other, "p2pledger-web", old.seed.hex(), tmp_path / "A", command="grep -rl") as search:
-            assert (search.wait(PATIENCE_S), other.said("p2pledger-web")) == (1, "")
+            assert (search.wait(TIMEOUT_S), other.said("p2pledger-web")) == (1, "")
 
 
 def test_the_start_of_a_pod_keeps_a_rotated_key(market, tmp_path):

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from p2pledger.cli import output
-from p2pledger.cli.measurement.bench_options import tell
+from p2pledger.cli.measurement.bench_options import print_results
 from p2pledger.cli.measurement.tables import rows_text
 from p2pledger.cli.shared import fitting
 from p2pledger.client.access.consortium import Consortium
@@ -73,7 +73,7 @@ def test_a_summary_has_no_python_values(capsys):
         "confirmed": None,
         "indicative": True,
     }
-    tell(found, as_json=False)
+    print_results(found, as_json=False)
     text = " ".join(capsys.readouterr().out.split())
     assert not any(each in text for each in ("{", "[", "None", "True"))
     assert all(each in text for each in ("data 90 3.5", "65,536 90", "uplink 0.4", "bottleneck: uplink"))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.operating.manual import docs, find_page, find_section
-from p2pledger.cli.output import say_refusal
+from p2pledger.cli.output import print_refusal
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.web.app import RESOURCES
@@ -55,7 +55,7 @@ def test_the_help_of_an_operation_cites_its_section(p2pledger: Command) -> None:
 
 @pytest.mark.parametrize(("operation", "first_line"), [("open-repo", "## 105 open_repo"), ("program", "# Operations")])
 def test_a_refusal_cites_its_operation(p2pledger: Command, capsys, operation: str, first_line: str) -> None:
-    say_refusal(Reason.SAME_ACCOUNT, "", operation)
+    print_refusal(Reason.SAME_ACCOUNT, "", operation)
     [(page, section)] = CITATION.findall(capsys.readouterr().err)
     assert p2pledger("docs", page, *section.split()).data.splitlines()[0] == first_line
 

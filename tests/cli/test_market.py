@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.layout import AFTER_REFUSAL
-from p2pledger.cli.output import say_refusal
+from p2pledger.cli.output import print_refusal
 from p2pledger.cli.trading.market import operation_command
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
@@ -14,7 +14,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.options import option_of
 from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
 from p2pledger.primitives.schema.amendments import stated_fields
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.cli.commands import Command
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
@@ -295,7 +295,7 @@ def test_a_block_shows_what_was_done_in_it(p2pledger: Command, place: tuple[str,
 
 
 def test_a_refused_early_lock_names_the_option_for_the_agreement(capsys: pytest.CaptureFixture[str]) -> None:
-    say_refusal(Reason.NOT_PERMITTED, NEEDED_EARLIER, "lock_instruction")
+    print_refusal(Reason.NOT_PERMITTED, NEEDED_EARLIER, "lock_instruction")
     assert "--agreed-by" in "".join(capsys.readouterr())
 
 

@@ -18,7 +18,7 @@ from tests.market.trading import at
 from tests.polling import await_until
 
 CASH, SHARE = "CNY@ICBC", "DE0005140008@CSDC"
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 
 
 @pytest.mark.slow
@@ -56,7 +56,7 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
             await await_until(
                 lambda: client.penalties(seller),
                 lambda response: status in [line.status for line in response.statement.lines],
-                timeout_s=PATIENCE_S,
+                timeout_s=TIMEOUT_S,
                 interval_s=0.05,
             )
 
@@ -96,7 +96,7 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
             for name in cluster.nodes[2:]:
                 nursery.start_soon(cluster.restart, name)
             # Sent while there is no quorum. It can only succeed if both trades settle before it.
-            (await ledger.transfer("broker-2", "broker-4", SHARE, 30, timeout_s=PATIENCE_S)).check()
+            (await ledger.transfer("broker-2", "broker-4", SHARE, 30, timeout_s=TIMEOUT_S)).check()
         for trade in locked:
             assert at(day + 1, 8, 30) <= await final_ms(trade) < at(day + 1, 9)
 

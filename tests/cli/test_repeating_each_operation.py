@@ -18,7 +18,7 @@ from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.notation.operations import format_operation_fields
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.cli import paying
 from tests.market.market_world import account
 from tests.market.walk import rare

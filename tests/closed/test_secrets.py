@@ -30,7 +30,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import Blob, Field
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 from p2pledger.services.web.app import RESOURCES
 from p2pledger.services.web.guests import require_route
 from p2pledger.services.web.read_context import ReadContext, refusals

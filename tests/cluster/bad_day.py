@@ -1,11 +1,11 @@
 """Faults on real processes under client load: ``python -m tests.cluster.bad_day --seconds 1800 --seed 1``.
 
 While clients transfer and read, five validators are killed, paused, cut off, given full disks, unseated and seated.
-The seed fixes the faults and the orders, but not their timing. The clients keep books of their own, and ``judge``
+The seed fixes the faults and the orders, but not their timing. The clients keep books of their own, and ``validate``
 compares every answer with them afterwards.
 
 A slow machine cannot cause a finding. A read is timed before it is sent and a final height after it was heard, so
-delays only make an answer look fresher. Only the limit on waiting for progress, ``PATIENCE_S``, is a duration.
+delays only make an answer look fresher. Only the limit on waiting for progress, ``TIMEOUT_S``, is a duration.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from tests.polling import await_until
 
 MAX_AGE_S = 5.0
 """The documented guarantee. It is repeated here so that a change of the product's constant is noticed."""
-PATIENCE_S = 180.0
+TIMEOUT_S = 180.0
 ASSET = "CND100000017@CSDC"
 OPENING = 10**6
 BROKERS = ("broker-1", "broker-2", "broker-3")
@@ -80,7 +80,7 @@ def _order(one: Movement) -> tuple[int, str, str, int]:
     return one.height, one.source, one.target, one.amount
 
 
-def judge(books: Books) -> list[str]:
+def validate(books: Books) -> list[str]:
     """Return everything that a client was told wrongly."""
     findings = list(books.findings)
     times, finals = [at for at, _ in books.finals], [0, *accumulate((height for _, height in books.finals), max)]
@@ -145,7 +145,7 @@ class Day:
             await self.read(ledger.client, source, source, may_be_stale=False)
 
     async def transfer(self, ledger, source: str, target: str, amount: int, name: str):
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             while True:
                 try:
                     return await ledger.transfer(source, target, ASSET, amount, once=name, timeout_s=20)
@@ -217,7 +217,7 @@ class Day:
             elif kind == "full disk":  # No file may grow.
                 resource.prlimit(cluster.node(name).identity.pid, resource.RLIMIT_FSIZE, (0, 0))
         if kind == "long partition":
-            await await_until(lambda: self.marks[victims[0]], timeout_s=PATIENCE_S, interval_s=0.05)
+            await await_until(lambda: self.marks[victims[0]], timeout_s=TIMEOUT_S, interval_s=0.05)
         await trio.sleep(duration_s)
         if self.is_idle:  # The others move on just before the partition ends.
             self.is_idle = False
@@ -234,7 +234,7 @@ class Day:
         cluster, consortium = self.cluster, self.cluster.consortium
         seats = tuple(seat for seat in cluster.genesis.validator_set.members if seat.name != unseated)
         payer = next(iter(consortium.member_keys))
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             while True:
                 try:
                     _, epoch, sets, _ = await sets_of(self.governor, cluster.genesis)
@@ -273,14 +273,14 @@ class Day:
             await await_until(
                 lambda: len(self.books.events),
                 lambda count: count >= len(self.books.of(BROKERS[0])),
-                timeout_s=PATIENCE_S,
+                timeout_s=TIMEOUT_S,
                 interval_s=0.05,
             )
             readers.cancel_scope.cancel()
         last = max(height for _, height in self.books.finals)
         for name in cluster.nodes:
             for account in BROKERS:
-                with trio.fail_after(PATIENCE_S):
+                with trio.fail_after(TIMEOUT_S):
                     while True:
                         read = await self.read(tied[name], name, account, may_be_stale=False)
                         if read is not None and read.height >= last:
@@ -294,7 +294,7 @@ async def run(
 ) -> Books:
     """``rate``: transfers a second, at most."""
     async with Cluster(
-        5, seed=seed, directory=directory, index=True, overrides={"epoch_blocks": 32}, ready_within_s=PATIENCE_S
+        5, seed=seed, directory=directory, index=True, overrides={"epoch_blocks": 32}, ready_within_s=TIMEOUT_S
     ) as cluster:
         day = Day(cluster, seed, rate, is_verbose)
         await day.run(seconds)
@@ -313,7 +313,7 @@ def main() -> int:
     )
     for name, number in sorted(books.counts.items()):
         print(f"{number:9,}  {name}")
-    findings = judge(books)
+    findings = validate(books)
     print("\n".join(findings[:20]) or "no wrong outcome and no unmarked stale answer")
     return 1 if findings else 0
 

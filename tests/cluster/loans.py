@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
-PATIENCE_S = 300.0
+TIMEOUT_S = 300.0
 
 
 def after(days: int) -> str:

@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from tests.cluster.bad_day import OPENING, Books, Movement, Read, judge, run
+from tests.cluster.bad_day import OPENING, Books, Movement, Read, run, validate
 from tests.sizes import sized
 
 
 @pytest.mark.slow
 async def test_no_client_gets_a_wrong_outcome_or_an_unmarked_stale_answer():
     books = await run(seconds=sized(18, full=120), seed=1, rate=5)
-    assert judge(books) == []
+    assert validate(books) == []
     assert min(books.counts[name] for name in ("outcome ok", "reads current", "reads marked")) > 0
 
 
@@ -21,7 +21,7 @@ def test_the_judge_finds_each_kind_of_wrong_answer():
 
     def found(read, events=(moved,)):
         books = Books([moved], [read], [(10.0, 7)], list(events))
-        return [" ".join(finding.replace(",", "").replace(":", "").split()[:2]) for finding in judge(books)]
+        return [" ".join(finding.replace(",", "").replace(":", "").split()[:2]) for finding in validate(books)]
 
     assert found(old) == found(replace(old, asked_s=60, is_marked=True)) == []
     assert found(replace(old, asked_s=15.1)) == ["unmarked stale"]

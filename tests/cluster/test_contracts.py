@@ -16,7 +16,7 @@ from p2pledger import Cluster, Ledger
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import ContractLine
-from tests.cluster.loans import BOND, CASH, PATIENCE_S, after, loan
+from tests.cluster.loans import BOND, CASH, TIMEOUT_S, after, loan
 from tests.cluster.nodes import PROCESSES
 from tests.polling import await_until
 
@@ -65,7 +65,7 @@ async def run_to_its_end(cluster: Cluster, ledger: Ledger, contract: bytes) -> N
         await await_until(
             lambda: line_of(ledger, contract),
             lambda current: current.next_ms != line.next_ms,
-            timeout_s=PATIENCE_S,
+            timeout_s=TIMEOUT_S,
             interval_s=0.05,
         )
 
@@ -90,7 +90,7 @@ async def test_contracts_run_from_signature_to_end() -> None:
         await await_until(
             lambda: ledger.holdings("broker-5"),
             lambda held: held.get(CASH) == 1_000_000,
-            timeout_s=PATIENCE_S,
+            timeout_s=TIMEOUT_S,
             interval_s=0.05,
         )
         # What he is lent is gone as well.
@@ -124,7 +124,7 @@ async def test_a_bond_pays_its_holders_for_five_years_and_is_redeemed() -> None:
         before = {name: await ledger.holdings(name) for name in ("broker-1", "broker-2", "broker-3")}
         terms = Terms.read(loan(principal="100")).encode().hex()
         (await ledger.do("service_bond", by="broker-1", asset=bond, per=1, terms=terms)).check()
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             while (await ledger.holdings("broker-2")).get(bond) or len(paid := await paid_of(ledger, bond)) < 11:
                 lines = (await ledger.client.actions(asset_id(bond))).statement.lines
                 next_ms = min((line.pay_ms for line in lines if line.status != "paid"), default=0)

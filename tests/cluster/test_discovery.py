@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 
 NODES = 5
 DEGREE = 3
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 """Real time: only a test that fails waits so long."""
 
 
@@ -38,7 +38,7 @@ async def test_who_knows_a_seed_finds_the_others_and_goes_on_without_it(tmp_path
     ]
     seed, *others = nodes
     try:
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             for node in nodes:
                 seeds = () if node is seed else (("127.0.0.1", seed.port),)
                 write_config(replace(load_config(node.directory), seeds=seeds, degree=DEGREE))

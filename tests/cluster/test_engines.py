@@ -12,7 +12,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SetValidators, Transaction, Transfer
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.cluster.nodes import PROCESSES
 from tests.polling import await_until
 

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.slow
 
 TRADES = int(os.environ.get("EVENTS", sized("400", full="1200"))) // 2
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
-PATIENCE_S = 600.0
+TIMEOUT_S = 600.0
 PROGRAM = """
 import sys
 from p2pledger import sync
@@ -50,7 +50,7 @@ async def settled(client: Client, cluster: Cluster, count: int) -> set[str]:
         seller=one, buyer=two, security=asset_id(BOND), quantity=1, money=asset_id(CASH), price=100
     )
     made = [await client.draft(operations, one) for _ in range(count)]
-    outcomes = await client.submit_and_wait([each.sign(keys) for each in made], timeout_s=PATIENCE_S)
+    outcomes = await client.submit_and_wait([each.sign(keys) for each in made], timeout_s=TIMEOUT_S)
     assert all(outcome.ok for outcome in outcomes)
     return {outcome.id.hex() for outcome in outcomes}
 
@@ -81,7 +81,7 @@ async def test_no_event_is_lost_or_doubled_whatever_is_restarted(tmp_path: Path)
             found = await await_until(
                 lambda: [line for line in noted() if line[1] in done],
                 lambda lines: len(lines) >= 2 * len(done),
-                timeout_s=PATIENCE_S,
+                timeout_s=TIMEOUT_S,
                 interval_s=0.1,
             )
             assert Counter(identifier for _, identifier, _, _ in found) == dict.fromkeys(done, 2)

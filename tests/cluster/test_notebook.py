@@ -12,7 +12,7 @@ from jupyter_client.manager import start_new_kernel
 pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/python.md"
-PATIENCE_S = 120
+TIMEOUT_S = 120
 START = """
 from p2pledger import aio, sync
 cluster = sync.Cluster(1, seed=7).start()
@@ -28,7 +28,7 @@ held
 
 @pytest.fixture
 def kernel() -> Iterator[BlockingKernelClient]:
-    manager, client = start_new_kernel(startup_timeout=PATIENCE_S)
+    manager, client = start_new_kernel(startup_timeout=TIMEOUT_S)
     try:
         yield client
     finally:
@@ -39,7 +39,7 @@ def kernel() -> Iterator[BlockingKernelClient]:
 def shown(kernel: BlockingKernelClient, cell: str) -> str:
     """What a notebook shows below a cell: what it printed, and its answer, in HTML where it has that."""
     told: list[dict[str, Any]] = []
-    reply = kernel.execute_interactive(cell, timeout=PATIENCE_S, output_hook=told.append)
+    reply = kernel.execute_interactive(cell, timeout=TIMEOUT_S, output_hook=told.append)
     assert reply["content"]["status"] == "ok", reply["content"]
     below = [message["content"] for message in told if message["msg_type"] in ("stream", "execute_result")]
     return "".join(one.get("text") or one["data"].get("text/html", one["data"]["text/plain"]) for one in below)

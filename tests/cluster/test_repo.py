@@ -10,7 +10,7 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.primitives.responses.repos import Repos
-from tests.cluster.loans import BOND, CASH, PATIENCE_S, after
+from tests.cluster.loans import BOND, CASH, TIMEOUT_S, after
 from tests.cluster.nodes import PROCESSES
 from tests.polling import await_until
 from tests.sizes import sized
@@ -27,7 +27,7 @@ async def test_a_repurchase_and_a_missed_margin_call() -> None:
             await await_until(
                 lambda: ledger.client.repos(buyer),
                 lambda response: is_reached(response.statement),
-                timeout_s=PATIENCE_S,
+                timeout_s=TIMEOUT_S,
                 interval_s=0.05,
             )
 
@@ -44,7 +44,7 @@ async def test_a_repurchase_and_a_missed_margin_call() -> None:
         assert (await ledger.holdings("broker-2"))[BOND] == before[BOND] + 160
         await wait(3, lambda book: book.agreements[0].called == 57_600)
         (await ledger.transfer("broker-1", "broker-3", CASH, (await ledger.holdings("broker-1"))[CASH])).check()
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             while "in default since" not in (await ledger.client.repos(buyer)).statement.agreements[0].next:
                 cluster.advance(timedelta(hours=sized(6, full=1)))
                 (await ledger.transfer("broker-3", "broker-4", CASH, 1)).check()

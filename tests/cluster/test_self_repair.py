@@ -27,7 +27,7 @@ from tests.polling import await_until
 from tests.sizes import sized
 
 BLOCKS = sized(100, full=1_000)
-PATIENCE_S = sized(300, full=3_000)
+TIMEOUT_S = sized(300, full=3_000)
 PAUSE_S = sized(0.5, full=0.1)
 """Between a client's trades. Nodes in threads share one interpreter with their scrubbers."""
 
@@ -62,7 +62,7 @@ async def under_load(cluster: Cluster, pause_s: float = PAUSE_S) -> AsyncIterato
             nursery.start_soon(keep_trading, node)
         yield heights
         last = heights[-1]
-        await await_until(lambda: heights[-1], lambda height: height > last, timeout_s=PATIENCE_S, interval_s=0.1)
+        await await_until(lambda: heights[-1], lambda height: height > last, timeout_s=TIMEOUT_S, interval_s=0.1)
         is_over.set()
 
 
@@ -71,15 +71,13 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
     """Node processes keep their own schedule: the pass begins 30 s after the start, and takes 2 % of the time."""
     chance, is_damaged, scrub = random.Random(56), threading.Event(), Scrubber.scrub
     monkeypatch.setattr(scrubbing, "_SLEEP_FACTOR", 0)
-    monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", PATIENCE_S)
+    monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", TIMEOUT_S)
     heights = chance.sample(range(1, BLOCKS), BLOCKS - 1)
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(TIMEOUT_S):
         async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES, index=False) as cluster:
             folders = [tmp_path / "nodes" / name for name in cluster.nodes]
             async with under_load(cluster, 0.0) as trades:
-                await await_until(
-                    lambda: trades[-1], lambda found: found > BLOCKS, timeout_s=PATIENCE_S, interval_s=0.1
-                )
+                await await_until(lambda: trades[-1], lambda found: found > BLOCKS, timeout_s=TIMEOUT_S, interval_s=0.1)
 
         # All start together, and each lacks blocks that it has to execute.
         for folder in folders:
@@ -93,15 +91,15 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
             write_config(replace(load_config(folder), snapshot_every=BLOCKS // 2))
         damage_all(folders, heights, chance)
         monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", 0)
-        monkeypatch.setattr(Scrubber, "scrub", lambda *args: is_damaged.wait(PATIENCE_S) and scrub(*args))
-        async with Cluster(directory=tmp_path, processes=PROCESSES, ready_within_s=PATIENCE_S) as cluster:
+        monkeypatch.setattr(Scrubber, "scrub", lambda *args: is_damaged.wait(TIMEOUT_S) and scrub(*args))
+        async with Cluster(directory=tmp_path, processes=PROCESSES, ready_within_s=TIMEOUT_S) as cluster:
             async with under_load(cluster):
                 try:
                     await trio.to_thread.run_sync(damage_all, folders, heights, chance)
                 finally:
                     is_damaged.set()
                 await await_until(
-                    lambda: all(events(folder, "scrubbed") for folder in folders), timeout_s=PATIENCE_S, interval_s=0.1
+                    lambda: all(events(folder, "scrubbed") for folder in folders), timeout_s=TIMEOUT_S, interval_s=0.1
                 )
             for folder in folders:
                 assert len(events(folder, "starting")) == len(events(folder, "scrubbed")) == 1
@@ -116,7 +114,7 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
             async with under_load(cluster):
                 for folder in folders:
                     await await_until(
-                        lambda folder=folder: events(folder, "snapshot"), timeout_s=PATIENCE_S, interval_s=0.1
+                        lambda folder=folder: events(folder, "snapshot"), timeout_s=TIMEOUT_S, interval_s=0.1
                     )
                     await trio.to_thread.run_sync(damage, folder, lost, chance)
                 async with cluster.connect("broker-1", cluster.nodes[0]) as client:
@@ -124,7 +122,7 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
                         await client.block(lost)
                 await await_until(
                     lambda: all(Progress.load(folder).findings for folder in folders),
-                    timeout_s=PATIENCE_S,
+                    timeout_s=TIMEOUT_S,
                     interval_s=0.1,
                 )
             for name in cluster.nodes:
@@ -150,7 +148,7 @@ async def test_validators_repair_each_other_in_a_closed_network(tmp_path: Path) 
                 await client.batch(bytes(32))
             folder = tmp_path / "nodes" / name
             await await_until(
-                lambda: stored_height(folder), lambda found: found > height, timeout_s=PATIENCE_S, interval_s=0.1
+                lambda: stored_height(folder), lambda found: found > height, timeout_s=TIMEOUT_S, interval_s=0.1
             )
             await trade(cluster, client, 1)  # At its next write, the node drops its copy in memory.
             await trio.to_thread.run_sync(damage, folder, height, random.Random(1))
@@ -158,7 +156,7 @@ async def test_validators_repair_each_other_in_a_closed_network(tmp_path: Path) 
                 await client.block(height)
         await await_until(
             lambda: events(folder, "repaired") or events(folder, "store_damaged"),
-            timeout_s=PATIENCE_S,
+            timeout_s=TIMEOUT_S,
             interval_s=0.1,
         )
     assert (await trio.to_thread.run_sync(audit_directory, tmp_path))[2] == []

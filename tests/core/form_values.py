@@ -9,7 +9,7 @@ from typing import Any
 
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Blob, Choice, Field, SigningPolicy, Switch, Text
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row, SchemaFields
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row, SchemaFields
 
 LETTERS = ("a", "Z", "0", " ", "é", "中", "\U0001f4b0")
 

@@ -14,7 +14,7 @@ from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.schema.fields import Choice
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.schemas import (
     MAX_DEPTH,
     ListOf,
     Operation,

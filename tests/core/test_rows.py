@@ -31,8 +31,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import tagged_hash
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema import fields, forms
-from p2pledger.primitives.schema.forms import schema_history_of, since, trusted_decoder_of
+from p2pledger.primitives.schema import fields, schemas
+from p2pledger.primitives.schema.schemas import schema_history_of, since, trusted_decoder_of
 from tests.core import form_values
 from tests.market.execution.metering import Metered
 
@@ -91,20 +91,20 @@ def compare(function, *arguments, **keywords):
 def draw_record(kind, rng):
     """Draw a record of any of its schemas, without its own checks."""
     record, count = object.__new__(kind), rng.choice(schema_history_of(kind).counts)
-    for index, (field, declared) in enumerate(zip(forms.schema_of(kind), dataclasses.fields(kind), strict=True)):
+    for index, (field, declared) in enumerate(zip(schemas.schema_of(kind), dataclasses.fields(kind), strict=True)):
         object.__setattr__(record, field.name, draw_value(field, rng) if index < count else declared.default)
     return record
 
 
 def draw_value(field, rng):
     match field:
-        case forms.Record():
+        case schemas.Record():
             return draw_record(field.kind, rng)
-        case forms.Row():
+        case schemas.Row():
             return tuple(draw_value(each, rng) for each in field.form)
-        case forms.ListOf():
+        case schemas.ListOf():
             return tuple(draw_value(field.item, rng) for _ in range(rng.randrange(3)))
-        case forms.Maybe():
+        case schemas.Maybe():
             return rng.choice((None, draw_value(field.item, rng)))
         case fields.Word():
             return rng.choice(list(field.kind))
@@ -163,7 +163,7 @@ def test_each_odd_value_in_each_field_is_encoded_alike():
     for value in ODD:
         for field in Sample.form:
             compare(Sample.encode, replace(replace(SAMPLE, memo=""), **{field.name: value}))
-        for field in forms.schema_of(Inner):
+        for field in schemas.schema_of(Inner):
             compare(Sample.encode, replace(SAMPLE, inner=replace(SAMPLE.inner, **{field.name: value})))
 
 

@@ -21,7 +21,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.fields import added_in
-from p2pledger.primitives.schema.forms import Operation, encodings_of, limit_raised, schema_history_of, since, within
+from p2pledger.primitives.schema.schemas import Operation, encodings_of, limit_raised, schema_history_of, since, within
 from scripts.generate import NATIVE
 from scripts.generate.schemas import header
 from tests.core import builders as b

@@ -13,7 +13,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from tests.cluster.institutions.market import PATIENCE_S, Market
+from tests.cluster.institutions.market import TIMEOUT_S, Market
 from tests.polling import wait_until
 
 PROGRAMS = "etcd", "kube-apiserver", "kube-controller-manager", "helm"
@@ -84,7 +84,7 @@ class ControlPlane:
     def call(self, method: str, path: str, body: object = None) -> tuple[int, str]:
         context = ssl.create_default_context(cafile=self._authority)
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"}
-        with closing(HTTPSConnection(self._address, timeout=PATIENCE_S, context=context)) as connection:
+        with closing(HTTPSConnection(self._address, timeout=TIMEOUT_S, context=context)) as connection:
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             return response.status, response.read().decode()

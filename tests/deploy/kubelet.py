@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.cli.commands import environment
-from tests.cluster.institutions.market import PATIENCE_S
+from tests.cluster.institutions.market import TIMEOUT_S
 from tests.deploy.control_plane import NAMESPACE, ControlPlane
 from tests.deploy.volumes import apply_fs_group, project
 from tests.polling import wait_until
@@ -120,7 +120,7 @@ class Pod:
         return (self.home / f"{name}.log").read_text()
 
     def wait(self, name: str, code: int = 0) -> str:
-        assert self.processes[name].wait(3 * PATIENCE_S) == code, self.log(name)
+        assert self.processes[name].wait(3 * TIMEOUT_S) == code, self.log(name)
         return self.log(name)
 
     def prepare(self, code: int = 0) -> str:
@@ -139,7 +139,7 @@ class Pod:
         return self.wait("exec", code)
 
     def get(self, port: int, path: str, **headers: str) -> int:
-        with suppress(OSError), closing(HTTPConnection(self.address, port, timeout=PATIENCE_S)) as connection:
+        with suppress(OSError), closing(HTTPConnection(self.address, port, timeout=TIMEOUT_S)) as connection:
             connection.request("GET", path, headers=headers)
             return connection.getresponse().status
         return 0

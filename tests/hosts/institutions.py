@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY
 from tests.cli.commands import Done
-from tests.hosts.namespaces import PATIENCE_S, Network
+from tests.hosts.namespaces import TIMEOUT_S, Network
 from tests.polling import wait_until
 
 P2PLEDGER = (sys.executable, "-m", "p2pledger")
@@ -25,7 +25,7 @@ class Institution:
         self.directory = self.host.folder / DEFAULT_DIRECTORY
         self.store = self.directory / "nodes" / name
         terminal = Path(__file__).with_name("terminal.py")
-        self._terminal = self.host.start(sys.executable, terminal, PATIENCE_S, stdout=subprocess.PIPE)
+        self._terminal = self.host.start(sys.executable, terminal, TIMEOUT_S, stdout=subprocess.PIPE)
 
     def __call__(self, words: str, *arguments: object, check: bool = True, **options: object) -> dict[str, Any]:
         """What a command tells with --json. ``trade_date=X`` is ``--trade-date X``."""
@@ -54,7 +54,7 @@ class Institution:
             self.node = self.host.start(*P2PLEDGER, "node", "run", stdout=out, stderr=subprocess.STDOUT)
 
     def wait_healthy(self) -> dict[str, Any]:
-        return self("node status --no-compare", wait=PATIENCE_S - 20)
+        return self("node status --no-compare", wait=TIMEOUT_S - 20)
 
     def logged(self, event: str) -> list[dict[str, Any]]:
         lines = (self.store / "node.log").read_text().split("\n")[:-1]

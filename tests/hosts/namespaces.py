@@ -30,7 +30,7 @@ from p2pledger.engine.network.topology import Topology
 from tests.cli.commands import Done, environment
 from tests.polling import wait_until
 
-PATIENCE_S = 120
+TIMEOUT_S = 120
 """Ends what hangs; measures nothing."""
 _PACKAGES = {
     "unshare": "util-linux",
@@ -63,7 +63,7 @@ def why_no_hosts() -> str:
         f"tc {_limit('one', 125_000)}; nft add table ip trial; cat /proc/1/task/1/children"
     )
     command = [*_UNSHARE, *_NEW_USER, "sh", "-ec", trial]
-    done = subprocess.run(command, capture_output=True, text=True, env=environment(PATH=_PATH), timeout=PATIENCE_S)
+    done = subprocess.run(command, capture_output=True, text=True, env=environment(PATH=_PATH), timeout=TIMEOUT_S)
     return f"hosts in network namespaces are not permitted here: {done.stderr.strip()}" if done.returncode else ""
 
 
@@ -90,12 +90,12 @@ class Host:
     def stop(self, process: subprocess.Popen[str], number: int = signal.SIGTERM) -> int:
         """The exit code of a started program after a signal, which nsenter would not pass on."""
         os.kill(_child_of(process), number)
-        return process.wait(PATIENCE_S)
+        return process.wait(TIMEOUT_S)
 
     def run(self, *command: object, text: str = "", check: bool = True) -> Done:
         """Runs a program to its end, with ``text`` as its standard input."""
         process = self.start(*command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-        data, talk = process.communicate(text, PATIENCE_S)
+        data, talk = process.communicate(text, TIMEOUT_S)
         assert not (check and process.returncode), f"{self.name}: {' '.join(map(str, command))}\n{data}{talk}"
         return Done(process.returncode, data, talk)
 

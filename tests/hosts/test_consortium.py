@@ -17,7 +17,7 @@ import pytest
 
 from p2pledger.lab.load.generator import percentile
 from tests.hosts.institutions import P2PLEDGER, Institution, decide, each, found, issue
-from tests.hosts.namespaces import PATIENCE_S, Network, hosts_of
+from tests.hosts.namespaces import TIMEOUT_S, Network, hosts_of
 from tests.polling import wait_until
 from tests.sizes import sized
 
@@ -167,7 +167,7 @@ class Story:
             lambda: sum(due_s > cut_s for due_s, _ in final()), lambda count: count >= RATE * SECONDS, interval_s=0.5
         )
         trader.stdin.close()
-        assert trader.wait(PATIENCE_S) == 0
+        assert trader.wait(TIMEOUT_S) == 0
         self.trades = len(final())
         for phase, is_after in ("all regions", False), ("stockholm lost", True):
             # A trade that the cut caught on its way counts as after it.
@@ -193,7 +193,7 @@ class Story:
         assert closing.poll() is None
         self.network.heal()
         healed_s = time.monotonic()
-        assert closing.wait(PATIENCE_S) == 0
+        assert closing.wait(TIMEOUT_S) == 0
         [cycle] = wait_until(
             lambda: [one for one in self.alpha("netting show XNET")["cycles"] if one["phase"] == "closed"],
             interval_s=0.05,

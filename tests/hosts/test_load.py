@@ -11,7 +11,7 @@ import pytest
 from p2pledger.lab.bench.merge import merge
 from tests.cli.commands import start_together
 from tests.hosts.institutions import P2PLEDGER, Institution, each, found, issue
-from tests.hosts.namespaces import PATIENCE_S, hosts_of
+from tests.hosts.namespaces import TIMEOUT_S, hosts_of
 
 BOND, CASH = "DE0001102580@CSD", "EUR@BANK"
 MANIFEST = 'regions.here.nodes = ["CSD", "Bank", "Alder", "Birch"]'
@@ -74,7 +74,7 @@ def test_the_merged_counts_of_two_generators_agree_with_the_blocks(tmp_path: Pat
         streams = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
         generators = [one.host.start(*P2PLEDGER, *common, *own[one], **streams) for one in own]
         start_together(generators)
-        assert [process.wait(PATIENCE_S) for process in generators] == [0, 0]
+        assert [process.wait(TIMEOUT_S) for process in generators] == [0, 0]
 
         in_blocks = Counter(json.loads(birch.host.run(sys.executable, "-c", RECOUNT).data))
         assert (birch.holds("Alder"), birch.holds("Birch")) == ({BOND: 1_000}, {CASH: 10_000_000})

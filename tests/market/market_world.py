@@ -37,7 +37,7 @@ from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.programs.host import ProgramPayment
 from p2pledger.market.features.programs.running import Run
-from p2pledger.market.history.report import movements, told
+from p2pledger.market.history.report import movements, reported_items
 from p2pledger.market.holdings.movement import Purpose
 from p2pledger.market.reading.indexes import IndexPage, progress_key, progress_of
 from p2pledger.market.rule import BlockContext
@@ -52,7 +52,7 @@ from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import altered, header, key
 
 ROLES = {
@@ -347,7 +347,7 @@ class World:
 def writers(outcome: Outcome, batches: Sequence[core.Columns]) -> dict[bytes, int]:
     """The last transaction that wrote each instruction and offer."""
     found = {}
-    for index, item in told(outcome, batches):
+    for index, item in reported_items(outcome, batches):
         if index is None:
             continue
         if isinstance(item, RowWritten) and item.table in (Table.INSTRUCTIONS, Table.OFFERS):
@@ -359,7 +359,7 @@ def writers(outcome: Outcome, batches: Sequence[core.Columns]) -> dict[bytes, in
 
 def runs(outcome: Outcome, batches: Sequence[core.Columns]) -> list[tuple[int | None, object]]:
     """The runs of programs and the purposes of their movements, in order."""
-    items = ((index, getattr(item, "purpose", item)) for index, item in told(outcome, batches))
+    items = ((index, getattr(item, "purpose", item)) for index, item in reported_items(outcome, batches))
     return [
         (index, item)
         for index, item in items

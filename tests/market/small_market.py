@@ -34,7 +34,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 NAMES = ("csdc", "ccdc", "bank", "issuer", "alice", "bob", "carol", "dave")
 FUND_KEYS = ("fund-1", "fund-2", "fund-3")

@@ -134,18 +134,18 @@ class Watchman:
     heard: list[str] = field(default_factory=list)
 
     def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        self._hear("leaving")
+        self._receive("leaving")
 
     def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        self._hear("entering")
+        self._receive("entering")
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        self._hear("moved")
+        self._receive("moved")
 
-    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        self._hear("supply")
+    def validate(self, books: Books, block: BlockContext, movement: Movement) -> None:
+        self._receive("supply")
 
-    def _hear(self, word: str) -> None:
+    def _receive(self, word: str) -> None:
         self.heard.append(word)
         if word == self.forbids:
             raise Refused(Reason.RESTRICTED, rule=f"watchman of {word}")

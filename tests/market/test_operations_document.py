@@ -11,7 +11,7 @@ from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.notation.meanings import field_docstring
 from p2pledger.primitives.reasons import REASONS
 from p2pledger.primitives.schema.fields import Reference
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from scripts.generate.operations import fields_of, headings, reasons_page
 
 

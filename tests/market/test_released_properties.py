@@ -10,7 +10,7 @@ from p2pledger.market.catalogue import OPEN_TASKS
 from p2pledger.market.conditions.rulebook import ARTICLES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.work import cost_tables
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 
 RELEASED = {code: kind for code, kind in OPERATIONS.items() if kind.exists_in(5)}
 LAST_TASK = 125

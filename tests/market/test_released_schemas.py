@@ -21,7 +21,7 @@ from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.market.changes import CHANGES, change_name
 from p2pledger.primitives.schema.fields import ANY_SIZE, Anything, Choice, Weight, Word, added_in, added_members
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.schemas import (
     ListOf,
     Maybe,
     Record,

@@ -15,7 +15,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.schema.forms import reader_of, since
+from p2pledger.primitives.schema.schemas import reader_of, since
 from tests.core.fuzz import instructed, trading
 from tests.market import credit_world
 from tests.market.features.netting import house

@@ -38,8 +38,8 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.field_types import Account, Amount
-from p2pledger.primitives.schema.forms import Operation, since
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation, since
 from tests.core.later_schemas import teach_the_reference
 from tests.engine.ledger.parameter_changes import change
 from tests.market.features.contracts.contracts import agreed, begun, loan, row_of, run
@@ -78,10 +78,10 @@ def test_execution_pool_and_intake_charge_the_work_of_the_version(version, charg
 class Veto:
     asset_flags, account_flags = 0, 0
 
-    def judge(self, books, place, movement):
+    def validate(self, books, place, movement):
         raise Refused(Reason.NOT_PERMITTED, "veto")
 
-    leaving = judge
+    leaving = validate
 
 
 @pytest.mark.parametrize(("version", "rule"), [(4, ""), (NEWEST_RULES, "veto")])

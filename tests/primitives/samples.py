@@ -38,7 +38,7 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 NETWORK = b"network8"
 KEYS = tuple(Keypair.from_seed(bytes([number + 1]) * 32) for number in range(7))

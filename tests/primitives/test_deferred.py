@@ -13,7 +13,7 @@ import pytest
 
 import p2pledger
 from p2pledger.primitives.deferred import dataclass, defer
-from p2pledger.primitives.schema.forms import SchemaRecord
+from p2pledger.primitives.schema.schemas import SchemaRecord
 
 
 @dataclass(frozen=True, slots=True)

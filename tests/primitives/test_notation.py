@@ -25,7 +25,7 @@ from p2pledger.primitives.notation.descriptions import describe_expected
 from p2pledger.primitives.notation.parser import parse_field, parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema import forms as f
+from p2pledger.primitives.schema import schemas as f
 from p2pledger.primitives.schema.fields import (
     Account,
     Amount,

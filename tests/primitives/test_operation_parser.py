@@ -11,9 +11,9 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation import parser
 from p2pledger.primitives.notation.parser import parse_operation, try_parse_operation
 from p2pledger.primitives.notation.values import Names, parse_scalar
-from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema import schemas
 from p2pledger.primitives.schema.fields import Amount
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.primitives.samples import ALICE, BOB, BOND, CASH
 from tests.primitives.written_fields import ODD_VALUES, mutate, written_fields
 
@@ -25,7 +25,7 @@ SALT = b"s" * 16
 def parse_both_ways(name, fields, names=NAMES):
     first_notes, notes = [], []
     if first := try_parse_operation(name, fields, names, first_notes.append, SALT):
-        second = parse_operation(name, fields, replace(names, say=notes.append), SALT)
+        second = parse_operation(name, fields, replace(names, echo=notes.append), SALT)
         assert (repr(first), encode(first.values())) == (repr(second), encode(second.values())), fields
         assert decode_operation(encode(second.values())) == second, fields
     assert first_notes == notes
@@ -54,7 +54,7 @@ def test_amounts_parse_alike(asset):
 def result_and_notes(parse, field, plain, names, asset):
     notes = []
     try:
-        return repr(parse(field, plain, replace(names, say=notes.append), asset)), notes
+        return repr(parse(field, plain, replace(names, echo=notes.append), asset)), notes
     except InvalidInput as error:
         return error.code, str(error)
 
@@ -67,8 +67,8 @@ def parse_compiled(field, plain, names, asset):
 @pytest.mark.parametrize("whole_units", [False, True])
 def test_shortcuts_agree_with_parse_scalar(whole_units):
     names = replace(NAMES, whole_units=whole_units)
-    for field in {field for kind in OPERATIONS.values() for field, _ in forms.walk_fields(kind.form)}:
-        if isinstance(field, forms.ListOf | forms.Record | forms.Row):
+    for field in {field for kind in OPERATIONS.values() for field, _ in schemas.walk_fields(kind.form)}:
+        if isinstance(field, schemas.ListOf | schemas.Record | schemas.Row):
             continue
         for asset in (BOND, CASH, b"") if isinstance(field, Amount) else (b"",):
             for plain in ODD_VALUES:

@@ -12,13 +12,13 @@ from p2pledger._reference.messagepack import Reader
 from p2pledger._reference.values import MalformedBytes
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.schema import forms as f
+from p2pledger.primitives.schema import schemas as f
 from p2pledger.primitives.schema.field_types import Account, Amount, Topic, Weight
 from p2pledger.primitives.schema.fields import Account as AccountField
 from p2pledger.primitives.schema.fields import Amount as AmountField
 from p2pledger.primitives.schema.fields import AssetName, Blob, Choice, Day, Digest, Number, SigningPolicy, Switch, Text
 from p2pledger.primitives.schema.fields import Weight as WeightField
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.schemas import (
     ASCENDING,
     OPTIONAL,
     ListOf,

@@ -14,7 +14,7 @@ from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.primitives import samples
 from tests.primitives.samples import ALICE, BOB, BOND, CASH, KEYS, NETWORK
 

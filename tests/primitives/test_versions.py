@@ -11,7 +11,7 @@ import p2pledger
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Transfer, _index_by_code
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 PACKAGE = Path(p2pledger.__file__).parent
 VERSION = re.compile(r"(rules_version|protocol_version|\.rules|needed_rules\(\)|\bin_force)$")

@@ -2,7 +2,7 @@
 
 from p2pledger.primitives.notation.operations import format_value
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema import schemas
 from p2pledger.primitives.schema.fields import Account, Amount, AssetName, Blob
 from tests.core import form_values
 
@@ -47,11 +47,11 @@ ODD_VALUES = [
 def written_fields(kind, rng, parties, assets):
     def write(field):
         match field:
-            case forms.Record() | forms.Row():
+            case schemas.Record() | schemas.Row():
                 return {part.name: write(part) for part in field.form}
-            case forms.ListOf() if field.ascending and field.least > 1:
+            case schemas.ListOf() if field.ascending and field.least > 1:
                 pass
-            case forms.ListOf():
+            case schemas.ListOf():
                 return [write(field.item) for _ in range(max(field.least, min(field.most, 2 - field.ascending)))]
             case Account():
                 return rng.choice(parties)

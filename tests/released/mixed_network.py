@@ -20,7 +20,7 @@ from tests.sizes import sized
 SEED = 7
 BROKERS = tuple(f"broker-{number + 1}" for number in range(8))
 RATE_PER_S = sized(8, full=20)
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 
 
 def program_that_runs(pid: int) -> Path:
@@ -55,7 +55,7 @@ class Market:
             nodes=len(self.cluster.nodes),
             gateways=len(self.cluster.nodes),
             connect=self.connect,
-            patience_s=PATIENCE_S,
+            max_wait_s=TIMEOUT_S,
         )
         under_way, enough = trio.Event(), len(self.told) + count // 4
 
@@ -105,7 +105,7 @@ async def check(market: Market) -> None:
     told = [Outcome(order.id, *next(iter(market.told[order.id]))) for order in market.orders]
     assert {outcome.code for outcome in told} == {0}
 
-    standings = await wait_agreement(cluster, PATIENCE_S, max(outcome.height for outcome in told))
+    standings = await wait_agreement(cluster, TIMEOUT_S, max(outcome.height for outcome in told))
     assert standings.keys() == set(cluster.nodes)
     assert len(set(standings.values())) == 1
     for node in cluster.nodes:

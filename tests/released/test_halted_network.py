@@ -22,7 +22,7 @@ from tests.released.history import REPOSITORY, environment_of, program_of
 
 RELEASE = "e67925b"
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 
 HALT_A_NETWORK = """
 import sys
@@ -91,13 +91,13 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
     folder = tmp_path / "network"
     install(await trio.to_thread.run_sync(program_of, RELEASE))
     make = [sys.executable, "-c", HALT_A_NETWORK, str(folder), loan_without_a_rate_name().encode().hex()]
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(TIMEOUT_S):
         await trio.run_process(make, stdin=subprocess.DEVNULL)
     crash = "AttributeError: 'NoneType' object has no attribute 'encode'"
     assert sum(crash in log.read_text() for log in folder.glob("nodes/*/node.log")) >= 2
 
     install(REPOSITORY)
-    async with Cluster(directory=folder, ready_within_s=PATIENCE_S) as cluster:
+    async with Cluster(directory=folder, ready_within_s=TIMEOUT_S) as cluster:
         ledger = await cluster.ledger("broker-1")
         (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
         assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000 - 1_000
@@ -110,6 +110,6 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
         assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000
 
         last = (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
-        standings = await wait_agreement(cluster, PATIENCE_S, last.height)
+        standings = await wait_agreement(cluster, TIMEOUT_S, last.height)
         assert standings.keys() == set(cluster.nodes)
         assert len(set(standings.values())) == 1

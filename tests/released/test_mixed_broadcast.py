@@ -10,7 +10,7 @@ import trio
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.load.cluster_queries import open_world
 from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
-from tests.released.mixed_network import BROKERS, PATIENCE_S, SEED, Gateway, Market, check, program_that_runs
+from tests.released.mixed_network import BROKERS, SEED, TIMEOUT_S, Gateway, Market, check, program_that_runs
 
 VALIDATORS = 8
 BURST = 600
@@ -42,7 +42,7 @@ async def test_a_released_node_follows_and_feeds_a_network_that_sends_pieces(
     use(earlier)
     await trio.run_process([sys.executable, "-c", MAKE_A_NETWORK, str(tmp_path / "network")], stdin=subprocess.DEVNULL)
     use(REPOSITORY)
-    async with Cluster(directory=tmp_path / "network", ready_within_s=PATIENCE_S) as cluster:
+    async with Cluster(directory=tmp_path / "network", ready_within_s=TIMEOUT_S) as cluster:
         maker, *relays, old = cluster.nodes
         await cluster.stop(old)
         use(earlier)
@@ -50,7 +50,7 @@ async def test_a_released_node_follows_and_feeds_a_network_that_sends_pieces(
         programs = [program_that_runs(node.process.pid) for node in cluster.ps() if node.process is not None]
         assert programs == [REPOSITORY] * (VALIDATORS - 1) + [earlier]
         market = Market(cluster, 2 * BURST)
-        await open_world(cluster, market.world, timeout_s=PATIENCE_S)
+        await open_world(cluster, market.world, timeout_s=TIMEOUT_S)
 
         before = {name: (await cluster.node(name).stats()).bytes_out for name in relays}
         size_bytes = await settle_a_burst(market, maker)
@@ -74,7 +74,7 @@ async def settle_a_burst(market: Market, node: str) -> int:
         gateway = Gateway(client, market.told)
         codes, _ = await gateway.submit([order.data for order in orders])
         assert not any(codes)
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             while len(market.told) < len(market.orders):
                 await gateway.next_outcomes()
     for order in orders:

@@ -13,7 +13,7 @@ from tests.cluster.damage import damage, events
 from tests.cluster.trades import trade
 from tests.polling import await_until
 from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
-from tests.released.mixed_network import PATIENCE_S, program_that_runs
+from tests.released.mixed_network import TIMEOUT_S, program_that_runs
 
 
 @pytest.mark.slow
@@ -24,7 +24,7 @@ async def test_a_released_node_serves_a_repair(tmp_path: Path, monkeypatch: pyte
 
     earlier = await trio.to_thread.run_sync(program_of, RELEASED[-1])
     use(earlier)
-    async with Cluster(2, seed=7, directory=tmp_path, rules=9, index=False, ready_within_s=PATIENCE_S) as cluster:
+    async with Cluster(2, seed=7, directory=tmp_path, rules=9, index=False, ready_within_s=TIMEOUT_S) as cluster:
         new, old = cluster.nodes
         async with cluster.connect("broker-1", new) as client:
             height = await trade(cluster, client, 1)
@@ -37,7 +37,7 @@ async def test_a_released_node_serves_a_repair(tmp_path: Path, monkeypatch: pyte
         async with cluster.connect("broker-1", new) as client:
             with pytest.raises(RequestFailed, match="is damaged"):  # The start has not needed it.
                 await client.block(height)
-            await await_until(lambda: events(folder, "repaired"), timeout_s=PATIENCE_S, interval_s=0.1)
+            await await_until(lambda: events(folder, "repaired"), timeout_s=TIMEOUT_S, interval_s=0.1)
             assert (await client.block(height)).codes
             await trade(cluster, client, 1)
         assert not events(tmp_path / "nodes" / old, "stopped")

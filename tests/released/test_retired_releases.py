@@ -11,7 +11,7 @@ from p2pledger import Cluster, NodeRefused
 from p2pledger.lab.load.chain import wait_agreement
 from tests.polling import await_until
 from tests.released.history import RELEASED, REPOSITORY, environment_of, program_of
-from tests.released.mixed_network import PATIENCE_S
+from tests.released.mixed_network import TIMEOUT_S
 
 VERSIONS = dict(zip(RELEASED, ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"), strict=False))
 MAKE_A_NETWORK = """
@@ -41,7 +41,7 @@ async def test_both_ends_name_the_release_until_all_nodes_are_upgraded(commit, t
     earlier, folder = await trio.to_thread.run_sync(program_of, commit), tmp_path / "network"
     use(earlier)
     await trio.run_process([sys.executable, "-c", MAKE_A_NETWORK, str(folder)], stdin=subprocess.DEVNULL)
-    async with Cluster(directory=folder, ready_within_s=PATIENCE_S) as cluster:
+    async with Cluster(directory=folder, ready_within_s=TIMEOUT_S) as cluster:
         with pytest.raises(NodeRefused) as caught:
             async with cluster.connect():
                 pass
@@ -54,11 +54,11 @@ async def test_both_ends_name_the_release_until_all_nodes_are_upgraded(commit, t
         await await_until(
             lambda: [names_release(cluster.log_path(name).read_text(), "upgrade all nodes") for name in cluster.nodes],
             all,
-            timeout_s=PATIENCE_S,
+            timeout_s=TIMEOUT_S,
         )
 
-    async with Cluster(directory=folder, ready_within_s=PATIENCE_S) as cluster:
-        standings = await wait_agreement(cluster, PATIENCE_S, 1)
+    async with Cluster(directory=folder, ready_within_s=TIMEOUT_S) as cluster:
+        standings = await wait_agreement(cluster, TIMEOUT_S, 1)
         assert (standings.keys(), len(set(standings.values()))) == (set(cluster.nodes), 1)
         command = [sys.executable, "-m", "p2pledger", "holdings", "broker-1", "--directory", str(folder)]
         environment = os.environ | environment_of(earlier)

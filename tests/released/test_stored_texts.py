@@ -16,7 +16,7 @@ import p2pledger
 PASSED_ON = re.compile(
     r"/(vesting|conditions/published|contracts/(applicability|checks|day_counts|loans|observed|running|types))\.py$"
 )
-"""The modules whose errors a rule stores as its own text: ``judging_terms``, ``checked_path`` and others."""
+"""The modules whose errors a rule stores as its own text: ``validating_terms``, ``checked_path`` and others."""
 
 
 def nodes_of(path):

@@ -33,8 +33,8 @@ from tests.polling import await_until
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
 from tests.released.mixed_network import (
     BROKERS,
-    PATIENCE_S,
     SEED,
+    TIMEOUT_S,
     Market,
     check,
     program_that_runs,
@@ -71,7 +71,7 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(tmp_path, 
         node = node_directory(tmp_path / "network", name)
         write_config(replace(load_config(node), snapshot_every=SNAPSHOT_EVERY))
 
-    async with Cluster(directory=tmp_path / "network", ready_within_s=PATIENCE_S) as cluster:
+    async with Cluster(directory=tmp_path / "network", ready_within_s=TIMEOUT_S) as cluster:
         runs = dict.fromkeys(cluster.nodes, earlier)
 
         def programs() -> dict[str, Path]:
@@ -81,7 +81,7 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(tmp_path, 
         first, *others = cluster.nodes
         steps = [(first, REPOSITORY), (first, earlier), (first, REPOSITORY), *((name, REPOSITORY) for name in others)]
         market = Market(cluster, (len(steps) + 5) * TRADES_A_STEP)
-        await open_world(cluster, market.world, timeout_s=PATIENCE_S)
+        await open_world(cluster, market.world, timeout_s=TIMEOUT_S)
         await wait_for_snapshots(market)
 
         for name, program in steps:
@@ -122,12 +122,12 @@ async def test_distant_validators_are_upgraded_and_one_goes_back_after_a_crash(t
     await trio.run_process([sys.executable, "-c", MAKE_A_NETWORK, str(tmp_path / "network")], stdin=subprocess.DEVNULL)
     (tmp_path / "links.toml").write_text("[network]\nlatency_ms = 40\n")
     async with Cluster(
-        directory=tmp_path / "network", network=tmp_path / "links.toml", ready_within_s=PATIENCE_S
+        directory=tmp_path / "network", network=tmp_path / "links.toml", ready_within_s=TIMEOUT_S
     ) as cluster:
         first = cluster.nodes[0]
         steps = [*((name, REPOSITORY) for name in cluster.nodes), (first, earlier), (first, REPOSITORY)]
         market = Market(cluster, (len(steps) + 2) * TRADES_A_STEP)
-        await open_world(cluster, market.world, timeout_s=PATIENCE_S)
+        await open_world(cluster, market.world, timeout_s=TIMEOUT_S)
         for name, program in steps:
 
             async def replace_program(name: str = name, program: Path = program) -> None:
@@ -147,7 +147,7 @@ async def check_linearizable_reads(market: Market) -> None:
     told = max(height for outcomes in market.told.values() for height, _ in outcomes)
     for node in market.cluster.nodes:
         async with market.cluster.connect(node=node) as client:
-            assert await client.read_barrier(timeout_s=PATIENCE_S) >= told
+            assert await client.read_barrier(timeout_s=TIMEOUT_S) >= told
 
 
 async def check_warning(cluster: Cluster, commit: str, older: list[str]) -> None:
@@ -164,7 +164,7 @@ async def wait_for_snapshots(market: Market) -> None:
         while (await client.status()).final_height < SNAPSHOT_EVERY:
             await market.settle(1)
     folders = [node_directory(cluster.directory, name) / SNAPSHOTS_FOLDER for name in cluster.nodes]
-    await await_until(lambda: [[*each.glob("*")] for each in folders], all, timeout_s=PATIENCE_S, interval_s=0.05)
+    await await_until(lambda: [[*each.glob("*")] for each in folders], all, timeout_s=TIMEOUT_S, interval_s=0.05)
 
 
 async def activate_rules(market: Market, present: int) -> None:
@@ -181,7 +181,7 @@ async def activate_rules(market: Market, present: int) -> None:
         proposal = proposal.approved_by(load_node_key(cluster.directory, seat))
     await transact(cluster, proposal.operation())
     # Blocks are made until the epoch is there, although nobody trades.
-    await wait_agreement(cluster, PATIENCE_S, epoch * EPOCH_BLOCKS + 1)
+    await wait_agreement(cluster, TIMEOUT_S, epoch * EPOCH_BLOCKS + 1)
     for node in cluster.nodes:
         async with cluster.connect(node=node) as client:
             assert await rules_of(client) == NEWEST_RULES
@@ -205,7 +205,7 @@ async def use_what_is_new(cluster: Cluster) -> None:
     """An operation under the new rules succeeds, and every node has its row."""
     keys = [load_node_key(cluster.directory, seat) for seat in cluster.genesis.validators]
     operation = ActivateRules.with_approvals(cluster.genesis.network_id, NEWEST_RULES + 1, 1_000_000, keys)
-    await wait_agreement(cluster, PATIENCE_S, await transact(cluster, operation))
+    await wait_agreement(cluster, TIMEOUT_S, await transact(cluster, operation))
     for node in cluster.nodes:
         async with cluster.connect(node=node) as client:
             *_, (version, _) = (await client.rows(Table.RULES)).lines

@@ -15,7 +15,7 @@ from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.schema.fields import Anything, Choice, SigningPolicy, Word
-from p2pledger.primitives.schema.forms import ListOf, Maybe, Record, Row, schema_history_of
+from p2pledger.primitives.schema.schemas import ListOf, Maybe, Record, Row, schema_history_of
 from scripts.generate.rows import layouts
 from tests.market.small_market import rows
 from tests.released.history import RECORDED, RELEASED

@@ -16,7 +16,7 @@ from p2pledger.cli.options import (
     JsonOption,
     NodeOption,
 )
-from p2pledger.cli.output import command, counted, emit, say, short_id
+from p2pledger.cli.output import command, counted, echo, emit, short_id
 from p2pledger.cli.proofs.certificate import checked, format_signers, signer_fields
 from p2pledger.cli.shared.views import LookOption
 
@@ -79,7 +79,7 @@ def open_transaction(
         return
     _print(opening)
     if out is not None:
-        say(f"Wrote {out} ({len(data):,} bytes). Whoever has it can read the above.")
+        echo(f"Wrote {out} ({len(data):,} bytes). Whoever has it can read the above.")
 
 
 @command
@@ -107,7 +107,7 @@ def verify(
     else:
         _print(opening)
         if known is None:
-            say("The genesis is NOT CHECKED: anybody can make a network. Give --genesis.")
+            echo("The genesis is NOT CHECKED: anybody can make a network. Give --genesis.")
     if not is_proved:
         raise SystemExit(1)
 
@@ -233,6 +233,6 @@ def audit(
         total = f"{amount_text(each.units, each.decimals)} in {counted(each.notes, 'note')} at height {each.height}"
         print(f"{asset_text(each.asset)}: {total}: {f'FAULT: {each.fault}' if each.fault else f'balanced, {source}'}")
     if not as_json and not all(each.is_proved or each.fault for each in audits):
-        say("A proof needs the simplex engine, a pool that stands still, and in a closed network the regulator's key.")
+        echo("A proof needs the simplex engine, a pool that stands still, and in a closed network the regulator's key.")
     if not ok:
         raise SystemExit(1)

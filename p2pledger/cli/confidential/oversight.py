@@ -11,7 +11,7 @@ import typer
 
 from p2pledger.cli.confidential.shared import AssetArgument
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption, Only
-from p2pledger.cli.output import command, emit, list_command, print_rows, say
+from p2pledger.cli.output import command, echo, emit, list_command, print_rows
 from p2pledger.cli.shared.sending import DraftSending, Sending
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ def enable(
 
     remote, named = RemoteNetwork(sending.directory, hides_lookups=True), asset_id(asset)
 
-    async def ask() -> tuple[bytes, bytes | None]:
+    async def query() -> tuple[bytes, bytes | None]:
         async with remote.connect(node=sending.node) as client:
             await decimals_of(client, [named])
             return await keeper_of(client, named), await issuer_of(client, named)
@@ -122,10 +122,10 @@ def enable(
         data = bytes.fromhex(given)
         return PoolKey(data[:32], data[32:96], data[96:])
 
-    keeper, issuer = (_name(remote, account or b"") for account in trio.run(ask))
+    keeper, issuer = (_name(remote, account or b"") for account in trio.run(query))
     keys = key_of(regulator, regulator_key, "--regulator-key"), key_of(keeper, keeper_key, "--keeper-key")
     operation = OpenPool(named, remote.consortium.account(regulator), *keys)
-    say(
+    echo(
         "note: a security's coupons and redemption money wait until that money has a pool too, "
         "or their holder asks to be paid in public ('p2pledger confidential income')"
     )
@@ -191,7 +191,7 @@ def register(asset: AssetArgument, party: _Reader, common: Common) -> None:
     ]
     print_rows(("owner", ">amount", "note", "frozen by"), rows)
     opened, total = (amount_text(units, pool.decimals) for units in (sum(each.amount for each in entries), pool.units))
-    say(f"{opened} of the pool's {total}")
+    echo(f"{opened} of the pool's {total}")
 
 
 @command
@@ -297,11 +297,11 @@ def _have_drafts_keys(remote: RemoteNetwork, node: str) -> bool:
 
     from p2pledger.primitives.chain.versions import Gate
 
-    async def ask() -> bool:
+    async def query() -> bool:
         async with remote.connect(node=node) as client:
             return await client.signing_clock.is_in_force(Gate.HELD_KEYS)
 
-    return trio.run(ask)
+    return trio.run(query)
 
 
 def _name(remote: RemoteNetwork, account: bytes) -> str:
@@ -313,11 +313,11 @@ def _pools(remote: RemoteNetwork, node: str) -> dict[bytes, PoolLine]:
 
     from p2pledger.client.confidential.reading import all_pools
 
-    async def ask() -> dict[bytes, PoolLine]:
+    async def query() -> dict[bytes, PoolLine]:
         async with remote.connect(node=node) as client:
             return (await all_pools(client))[1]
 
-    return trio.run(ask)
+    return trio.run(query)
 
 
 def _pool(remote: RemoteNetwork, asset: str, node: str) -> PoolLine:
@@ -335,11 +335,11 @@ def _next_key(remote: RemoteNetwork, asset: str, party: str, node: str) -> PoolK
 
     account, keypairs = remote.consortium.account(party), remote.consortium.keypairs(party)
 
-    async def ask() -> PoolKey:
+    async def query() -> PoolKey:
         async with remote.connect(node=node) as client:
             return await next_pool_key(client, asset_id(asset), account, keypairs)
 
-    return trio.run(ask)
+    return trio.run(query)
 
 
 def _entries(remote: RemoteNetwork, pool: PoolLine, reader: bytes, node: str) -> list[RegisterEntry]:
@@ -347,11 +347,11 @@ def _entries(remote: RemoteNetwork, pool: PoolLine, reader: bytes, node: str) ->
 
     from p2pledger.client.confidential.oversight import read_register
 
-    async def ask() -> list[RegisterEntry]:
+    async def query() -> list[RegisterEntry]:
         async with remote.connect(node=node) as client:
             return await read_register(client, pool.asset, reader, list(remote.consortium.member_keys.values()))
 
-    return trio.run(ask)
+    return trio.run(query)
 
 
 def _owned(remote: RemoteNetwork, pool: PoolLine, owner: str, node: str, reader: bytes = b"") -> list[RegisterEntry]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import emit, say_refusal
+from p2pledger.cli.output import emit, print_refusal
 from p2pledger.cli.unfinished import current_command
 
 if TYPE_CHECKING:
@@ -97,6 +97,6 @@ def report(outcomes: Sequence[Outcome], *, as_json: bool, once: str = "") -> Non
             print(f"final at height {outcome.height}  {outcome.id.hex()}")
         else:
             print(f"refused: {Reason(outcome.code).title}  {outcome.id.hex()}")
-            say_refusal(outcome.code, outcome.rule, "", ())
+            print_refusal(outcome.code, outcome.rule, "", ())
     if not all(outcome.ok for outcome in outcomes):
         raise SystemExit(1)

@@ -8,7 +8,7 @@ import typer
 
 from p2pledger.cli.confidential.shared import AssetArgument, report, settle, wallet_ledger
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, KeyOption, NodeOption
-from p2pledger.cli.output import command, emit, print_rows, say
+from p2pledger.cli.output import command, echo, emit, print_rows
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption
 from p2pledger.primitives.chain.idempotency import NO_KEY
 
@@ -105,7 +105,7 @@ def lodge(
         async with wallet_ledger(remote, [party], assets, node) as ledger:
             for asset in assets:
                 await ledger.lodge_tickets(party, asset, timeout_s=timeout)
-                say(f"{party} can be paid in {asset}")
+                echo(f"{party} can be paid in {asset}")
 
     trio.run(run)
 
@@ -137,7 +137,7 @@ def income(
         async with wallet_ledger(RemoteNetwork(directory, hides_lookups=True), [party], [asset], node) as ledger:
             pool = (await all_pools(ledger.client))[1].get(asset_id(asset))
             if pool is not None and pool.redemption and pool.units:
-                say(f"note: {asset} is redeemed. To take your notes' money in public: p2pledger confidential withdraw")
+                echo(f"note: {asset} is redeemed. To take your notes' money in public: p2pledger confidential withdraw")
             amounts = await ledger.confidential_income(party, asset, pay_in_public=pay_in_public, timeout_s=timeout)
             return {money: f"{amount:f}" for money, amount in amounts.items()}
 
@@ -166,7 +166,7 @@ def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None
             return await ledger.withdraw_notes(party, asset, timeout_s=sending.timeout)
 
     if not (outcomes := trio.run(run)):
-        say(f"{party} has no unfrozen notes of {asset}")
+        echo(f"{party} has no unfrozen notes of {asset}")
     report(outcomes, as_json=sending.as_json)
 
 
@@ -190,7 +190,7 @@ def show_holdings(remote: RemoteNetwork, member: str, node: str, *, as_json: boo
 
     lines = trio.run(run)
     if len(remote.consortium.keys_of(account)) < len(remote.consortium.policy_keys(account)):
-        say(f"note: some keys of {member} are not here, and notes made with them are not counted")
+        echo(f"note: some keys of {member} are not here, and notes made with them are not counted")
     if as_json:
         holdings = [{**asdict(line), "asset": asset_text(line.asset)} for line in lines]
         emit("p2pledger.confidential.holdings/1", {"member": member, "account": account.hex(), "holdings": holdings})

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from p2pledger.cli.output import command, listing, say
-from p2pledger.cli.shared.views import PublicQuery, emit_statement, time_text
+from p2pledger.cli.output import command, echo, listing
+from p2pledger.cli.shared.views import PublicQuery, emit_response, time_text
 
 
 @command
@@ -15,24 +15,25 @@ def capacity(query: PublicQuery) -> None:
     """
     answer, _ = query.read(lambda client, names: client.capacity())
     if query.as_json:
-        emit_statement("capacity", answer)
+        emit_response("capacity", answer)
         return
-    told = answer.statement
-    value = {line.name: line.value for line in told.parameters}
-    work = f"{told.block_work:,} units of work" if told.block_work else "work is not counted"
-    print(f"a block    {told.block_bytes:,} bytes; {work}; due budget {value['due_per_block']:,}")
+    usage = answer.statement
+    value = {line.name: line.value for line in usage.parameters}
+    work = f"{usage.block_work:,} units of work" if usage.block_work else "work is not counted"
+    print(f"a block    {usage.block_bytes:,} bytes; {work}; due budget {value['due_per_block']:,}")
     print(f"fee        {value['least_fee']:,} for each operation")
-    if told.is_elastic:
+    if usage.is_elastic:
         print(
             f"elastic    {value['elastic_min_bytes']:,} to {value['elastic_max_bytes']:,} bytes; "
             f"up by {value['elastic_step_bytes']:,}, down to {value['elastic_lower_percent']} %\n"
             f"objective  {value['latency_objective_ms']:,} ms; dead band {value['latency_band_ms']:,} ms\n"
-            f"period     from height {told.period_height:,} to the first block after {time_text(told.period_ends_ms)}\n"
-            f"fullness   {told.full_blocks:,} of {told.blocks:,} blocks full; mean {told.mean_fullness_percent} %\n"
+            f"period     from height {usage.period_height:,} "
+            f"to the first block after {time_text(usage.period_ends_ms)}\n"
+            f"fullness   {usage.full_blocks:,} of {usage.blocks:,} blocks full; mean {usage.mean_fullness_percent} %\n"
         )
         print(
             listing(
-                told.attestations,
+                usage.attestations,
                 ("validator", lambda line: line.validator),
                 (">weight", lambda line: str(line.weight)),
                 (">attested", lambda line: _latency(line.latency_ms)),
@@ -40,11 +41,11 @@ def capacity(query: PublicQuery) -> None:
         )
     else:
         print("elastic    off")
-    if told.decisions:
+    if usage.decisions:
         print()
         print(
             listing(
-                told.decisions,
+                usage.decisions,
                 (">height", lambda line: f"{line.height:,}"),
                 ("time", lambda line: time_text(line.time_ms)),
                 ("decision", lambda line: line.action),
@@ -54,7 +55,7 @@ def capacity(query: PublicQuery) -> None:
                 ("why", lambda line: line.why),
             )
         )
-    say(f"at height {answer.height}")
+    echo(f"at height {answer.height}")
 
 
 def _latency(latency_ms: int) -> str:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
 
 
-def tell_time_lock(remote: RemoteNetwork, node: str, message: bytes) -> None:
+def print_time_lock(remote: RemoteNetwork, node: str, message: bytes) -> None:
     """Say when the change that ``message`` approves takes effect, if the ledger has entered it as a proposal."""
     from contextlib import suppress
 
@@ -20,11 +20,11 @@ def tell_time_lock(remote: RemoteNetwork, node: str, message: bytes) -> None:
     from p2pledger.market.features.governance.node_keys import proposal_id
     from p2pledger.primitives.errors import P2PLedgerError
 
-    async def ask() -> None:
+    async def query() -> None:
         with suppress(P2PLedgerError):  # Without voted_powers there is none. The change is final either way.
             async with remote.connect(node=node) as client:
                 line = (await client.proposal(identifier=proposal_id(message))).statement.proposal
                 waits = "; it waits for the voted time lock" if line.status.is_pending else ""
-                say(f"proposal {line.number}: {standing_text(line)}{waits}")
+                echo(f"proposal {line.number}: {standing_text(line)}{waits}")
 
-    trio.run(ask)
+    trio.run(query)

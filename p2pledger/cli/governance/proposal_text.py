@@ -38,21 +38,21 @@ def options_text(options: Sequence[Option], names: Names) -> str:
     return "\n".join(lines)
 
 
-def proposal_text(told: ProposalStatement, names: Names) -> str:
-    line = told.proposal
+def proposal_text(response: ProposalStatement, names: Names) -> str:
+    line = response.proposal
     head = escape_invisible(f"{'decree' if line.is_decree else 'proposal'} {line.number} of {line.by}: {line.title}")
-    parts = [f"{head}\n{standing_text(line)}", options_text(told.options, names)]
-    return "\n\n".join(parts if line.is_decree else [*parts, *_count(told)])
+    parts = [f"{head}\n{standing_text(line)}", options_text(response.options, names)]
+    return "\n\n".join(parts if line.is_decree else [*parts, *_count(response)])
 
 
-def _count(told: ProposalStatement) -> Iterator[str]:
-    called = [escape_invisible(name) for name in option_names(told.options)]
+def _count(response: ProposalStatement) -> Iterator[str]:
+    called = [escape_invisible(name) for name in option_names(response.options)]
 
     def vote(voter: VoterLine) -> str:
         return "-" if voter.ranking is None else " > ".join(called[at] for at in voter.ranking) or "abstain"
 
     yield listing(
-        told.rules,
+        response.rules,
         ("question", lambda rule: rule.question.name.lower()),
         ("method", lambda rule: rule.method.name.lower()),
         ("threshold", lambda rule: f"over {rule.threshold} %"),
@@ -61,16 +61,16 @@ def _count(told: ProposalStatement) -> Iterator[str]:
         ("default", lambda rule: rule.default.name.lower()),
     )
     yield listing(
-        told.voters,
+        response.voters,
         ("voter", lambda voter: voter.name),
         (">seats", lambda voter: voter.seats),
         (">stake", lambda voter: voter.stake),
         ("vote", vote),
     )
-    if told.options[1:]:
-        rows = [(name, *row) for name, row in zip(called, told.preferences, strict=True)]
+    if response.options[1:]:
+        rows = [(name, *row) for name, row in zip(called, response.preferences, strict=True)]
         yield table(("seats that prefer", *[f"to {name}" for name in called]), rows)
-        if told.cycle:
-            yield f"Condorcet cycle: {' beats '.join(called[at] for at in (*told.cycle, told.cycle[0]))}"
-        if told.winner:
-            yield f"winner: {called[told.winner]}"
+        if response.cycle:
+            yield f"Condorcet cycle: {' beats '.join(called[at] for at in (*response.cycle, response.cycle[0]))}"
+        if response.winner:
+            yield f"winner: {called[response.winner]}"

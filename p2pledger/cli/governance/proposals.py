@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2pledger.cli.options import Common, Only, SignerOption
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list
 from p2pledger.cli.shared.approvals import request_approval
-from p2pledger.cli.shared.draft_output import tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import print_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import DraftSending, Sending, finish, refuse_simulated_draft, with_key
-from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, read_view
+from p2pledger.cli.shared.views import emit_response, number_named, plain_of, read_view
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 app = typer.Typer(help="Change members, validators and rules by vote.", no_args_is_help=True)
@@ -108,11 +108,11 @@ def vote(
     number = number_named(sending.directory, sending.node, "proposal", proposal)
 
     async def operation(client: Client, account: bytes, names: Names) -> CastVote:
-        told = (await client.proposal(number)).statement
-        ranking = parse_ranking(choice, told.options)
+        response = (await client.proposal(number)).statement
+        ranking = parse_ranking(choice, response.options)
         if not unknown_rules:
-            _require_known_rules(told.options[at - 1] for at in takewhile(bool, ranking))
-        return CastVote(account, told.proposal.id, ranking)
+            _require_known_rules(response.options[at - 1] for at in takewhile(bool, ranking))
+        return CastVote(account, response.proposal.id, ranking)
 
     _send(operation, by, sending, accept_risk=accept_risk)
 
@@ -183,24 +183,24 @@ def show(
 
     number = number_named(common.directory, common.node, "proposal", proposal)
 
-    async def ask(client: Queries, names: Names) -> Viewed[ProposalStatement]:
+    async def query(client: Queries, names: Names) -> Viewed[ProposalStatement]:
         return await (_ended(client, number, timeout) if wait else client.proposal(number))
 
-    answer, names = read_view(common.directory, common.node, ask)
-    told = answer.statement
+    answer, names = read_view(common.directory, common.node, query)
+    response = answer.statement
     if common.as_json:
         options = [
             {"name": option.name, "changes": [change_to_table(change, names) for change in option.changes]}
-            for option in told.options
+            for option in response.options
         ]
         rules = [
             plain_of(rule) | {name: getattr(rule, name).name.lower() for name in ("question", "method", "default")}
-            for rule in told.rules
+            for rule in response.rules
         ]
-        emit_statement("proposal.show", answer, options=options, rules=rules)
+        emit_response("proposal.show", answer, options=options, rules=rules)
     else:
-        print(proposal_text(told, names))
-    if wait and not told.proposal.enacted_height:
+        print(proposal_text(response, names))
+    if wait and not response.proposal.enacted_height:
         raise SystemExit(1)
 
 
@@ -216,16 +216,16 @@ def listed(common: Common) -> None:
 
     lines: list[ProposalLine] = []
 
-    async def ask(client: Queries, names: Names) -> Viewed[Proposals]:
+    async def query(client: Queries, names: Names) -> Viewed[Proposals]:
         while True:
             page = await client.proposals(after=lines[-1].number if lines else 0)
             lines.extend(page.statement.lines)
             if not page.statement.next:
                 return page
 
-    answer, _ = read_view(common.directory, common.node, ask, lists="proposals")
+    answer, _ = read_view(common.directory, common.node, query, lists="proposals")
     if common.as_json:
-        emit_statement("proposal.list", answer, lines=plain_of(tuple(lines)))
+        emit_response("proposal.list", answer, lines=plain_of(tuple(lines)))
         return
     print_list(
         lines,
@@ -236,7 +236,7 @@ def listed(common: Common) -> None:
         ("+id", lambda line: line.id.hex()),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'proposal')} at height {answer.height}")
+    echo(f"{counted(len(lines), 'proposal')} at height {answer.height}")
 
 
 async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[ProposalStatement]:
@@ -246,15 +246,15 @@ async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[Propo
     from p2pledger.cli.governance.proposal_text import standing_text
     from p2pledger.engine.rpc.connection import TimedOut
 
-    said, until_s = "", trio.current_time() + timeout_s
+    stated, until_s = "", trio.current_time() + timeout_s
     while True:
         answer = await client.proposal(number)
         line = answer.statement.proposal
         if not line.status.is_pending and answer.height + 1 >= line.effective_height:
             return answer
-        if (standing := standing_text(line)) != said:
-            said = standing
-            say(f"waiting at height {answer.height}: {standing}")
+        if (standing := standing_text(line)) != stated:
+            stated = standing
+            echo(f"waiting at height {answer.height}: {standing}")
         if trio.current_time() > until_s:
             hint = f"See who has voted: p2pledger network proposal show {number}"
             raise TimedOut(
@@ -320,7 +320,7 @@ async def _confirm_risks(
     confirm(risks, is_accepted=is_accepted)
 
 
-def _carried(told: ProposalStatement, vote: CastVote) -> Sequence[Option]:
+def _carried(response: ProposalStatement, vote: CastVote) -> Sequence[Option]:
     """Return the option that would win with this vote, at once or at the deadline, so that its risks can be checked.
 
     The result is empty for a vote against any change, which never needs a confirmation.
@@ -331,12 +331,12 @@ def _carried(told: ProposalStatement, vote: CastVote) -> Sequence[Option]:
     from p2pledger.primitives.market.governance import NO_CHANGE
     from p2pledger.primitives.responses.governance import ProposalStatus
 
-    may_vote = any(voter.account == vote.by and voter.ranking is None for voter in told.voters)
-    if told.proposal.status is not ProposalStatus.OPEN or not may_vote or vote.ranking[:1] == (NO_CHANGE,):
+    may_vote = any(voter.account == vote.by and voter.ranking is None for voter in response.voters)
+    if response.proposal.status is not ProposalStatus.OPEN or not may_vote or vote.ranking[:1] == (NO_CHANGE,):
         return ()
-    voters = [replace(one, ranking=vote.ranking) if one.account == vote.by else one for one in told.voters]
-    verdict = verdict_of(told.rules, voters, len(told.options), is_over=True)
-    return [told.options[verdict.winner - 1]] if verdict.status is ProposalStatus.ACCEPTED else ()
+    voters = [replace(one, ranking=vote.ranking) if one.account == vote.by else one for one in response.voters]
+    verdict = verdict_of(response.rules, voters, len(response.options), is_over=True)
+    return [response.options[verdict.winner - 1]] if verdict.status is ProposalStatus.ACCEPTED else ()
 
 
 def _send(
@@ -356,7 +356,7 @@ def _send(
     from p2pledger.client.api.ledger_base import find_payer_and_keys
     from p2pledger.primitives.market.governance import Decree, Propose
     from p2pledger.primitives.names import account_of_key, genesis_account_id
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
     refuse_simulated_draft(sending.simulate, sending.draft)
     remote = RemoteNetwork(sending.directory)
@@ -396,13 +396,13 @@ def _send(
     result = trio.run(run)
     if not isinstance(result, tuple):
         assert sending.draft is not None, "a draft is made only where one is asked for"
-        tell_draft(result, sending.draft, as_json=sending.as_json)
+        print_draft(result, sending.draft, as_json=sending.as_json)
         return
     ending, called, line = result
     if sending.as_json:
         emit("p2pledger.proposal/1", {**ending.values, "number": line and line.number, "status": line and line.status})
     elif line is None:
-        ending.tell(operation=called)
+        ending.print_outcome(operation=called)
     else:
         print(f"proposal {line.number}: {standing_text(line)}")
         print_waits(ending.waits_for)

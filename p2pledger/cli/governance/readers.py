@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import command, counted, listing, say
+from p2pledger.cli.output import command, counted, echo, listing
 from p2pledger.cli.shared.sending import DirectSending, Sending
-from p2pledger.cli.shared.views import PublicQuery, ReaderOption, emit_statement, read_view
+from p2pledger.cli.shared.views import PublicQuery, ReaderOption, emit_response, read_view
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.responses.directory import Readers
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 app = typer.Typer(help="Show and change who may read the ledger.", no_args_is_help=True)
@@ -35,14 +35,14 @@ def show(reader: ReaderOption = "", *, query: PublicQuery) -> None:
     answer, _ = read_view(query.directory, query.node, lambda client, names: client.readers(), reader, at=query.at)
     found = answer.statement
     if query.as_json:
-        emit_statement("readers", answer)
+        emit_response("readers", answer)
         return
-    print(_told(found))
+    print(_described(found))
     wish = "wants it", lambda line: "closed" if line.wants_closed else "open"
     print(f"\n{listing(found.keepers, ('keeper', lambda line: line.name), wish)}")
     own = "only its own data" if reader else "only your own data"
     what = f"everything: {found.all_because}" if found.all_because else own
-    say(f"{reader or 'you'} may read {what}")
+    echo(f"{reader or 'you'} may read {what}")
 
 
 @app.command()
@@ -85,15 +85,15 @@ def _decide(named: list[str] | None, closed: bool, sending: Sending) -> None:
     keepers = named or trio.run(_keepers_here, remote, sending.node)
     operations, signers = trio.run(_operations, remote, sending.node, keepers, closed)
     if not operations:
-        say(f"{' and '.join(keepers)} {'wants' if len(keepers) == 1 else 'want'} that already")
+        echo(f"{' and '.join(keepers)} {'wants' if len(keepers) == 1 else 'want'} that already")
     else:
         sending.send(remote, signers, [], lambda decimals: operations)
     answer, _ = read_view(sending.directory, sending.node, lambda client, names: client.readers())
     if sending.as_json and not operations:
-        emit_statement("readers", answer)
-    say(_told(answer.statement))
+        emit_response("readers", answer)
+    echo(_described(answer.statement))
     if answer.statement.is_closed != closed and not sending.simulate:
-        say(f"waits for further keepers to {'close' if closed else 'open'} it")
+        echo(f"waits for further keepers to {'close' if closed else 'open'} it")
 
 
 async def _keepers_here(remote: RemoteNetwork, node: str) -> list[str]:
@@ -130,7 +130,7 @@ def _encoded(operation: Operation) -> bytes:
     return encode(operation.values())
 
 
-def _told(found: Readers) -> str:
+def _described(found: Readers) -> str:
     wanting = sum(line.wants_closed for line in found.keepers)
     state = "closed: members read only their own data" if found.is_closed else "open: everybody reads everything"
     return f"{state} ({wanting} of {counted(len(found.keepers), 'keeper')} of registers want it closed)"

@@ -15,7 +15,7 @@ from p2pledger.cli.output import command, counted
 from p2pledger.cli.shared.names import account_named_by, read_policy_cards
 from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import Sending
-from p2pledger.cli.shared.views import LookOption, WhoArgument, emit_statement, read_view, time_text, who_text
+from p2pledger.cli.shared.views import LookOption, WhoArgument, emit_response, read_view, time_text, who_text
 from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.errors import InvalidInput
 
@@ -60,7 +60,7 @@ def show(
     """
     answer, names = _read(who, directory, node, reader)
     if as_json:
-        emit_statement("recovery", answer)
+        emit_response("recovery", answer)
     else:
         print(_text(answer.statement, names))
 
@@ -216,7 +216,7 @@ def _policy(keys: Sequence[str], needed: int | None) -> str:
     return f"{needed or 1} of {', '.join(found)}"
 
 
-def _text(told: Recovery, names: Names) -> str:
+def _text(reported: Recovery, names: Names) -> str:
     from p2pledger.client.api.drafting.drafts import format_columns
 
     def keys(threshold: int, lines: Sequence[KeyLine]) -> str:
@@ -225,15 +225,15 @@ def _text(told: Recovery, names: Names) -> str:
     def named(accounts: Sequence[bytes]) -> str:
         return ", ".join(who_text(names, one) for one in accounts)
 
-    rows = [("keys", keys(told.threshold, told.keys) + " (suspended)" * told.is_suspended)]
-    if all(policy.effective_ms for policy in told.policies):
+    rows = [("keys", keys(reported.threshold, reported.keys) + " (suspended)" * reported.is_suspended)]
+    if all(policy.effective_ms for policy in reported.policies):
         rows.append(("guardians", "none"))
-    for policy in told.policies:
-        said = f"{policy.threshold} of {named(policy.guardians)}; time lock {counted(policy.lock_hours, 'hour')}"
-        said = said + "; they may suspend the keys" * policy.may_suspend if policy.guardians else "none"
+    for policy in reported.policies:
+        stated = f"{policy.threshold} of {named(policy.guardians)}; time lock {counted(policy.lock_hours, 'hour')}"
+        stated = stated + "; they may suspend the keys" * policy.may_suspend if policy.guardians else "none"
         when = time_text(policy.effective_ms)
-        rows.append(("next guardians", f"{said}; not before {when}") if when else ("guardians", said))
-    for line in told.latest:
+        rows.append(("next guardians", f"{stated}; not before {when}") if when else ("guardians", stated))
+    for line in reported.latest:
         how = f"ordered by {named(line.by)}" if line.document else f"started by {named(line.by)}"
         rows += [(f"recovery {line.number}", f"{line.status}, {how}"), ("new keys", keys(line.threshold, line.keys))]
         rows += [("document", line.document.hex())] if line.document else []

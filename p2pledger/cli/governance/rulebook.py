@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
 import typer
 
 from p2pledger.cli.options import Common
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import command, counted, echo, emit, table
 from p2pledger.cli.shared.views import AtOption, read_view, state_of
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def rulebook(
             emit("p2pledger.rulebook/1", {**state_of(answer), "rules": sections})
         else:
             print("\n\n".join(_section_text(section, entries) for section, entries in sections.items()))
-            say(f"the rules after height {answer.height}")
+            echo(f"the rules after height {answer.height}")
         return
     earlier, _ = read_view(common.directory, common.node, lambda client, _: client.rulebook(), at=since)
     changes = list(_differences(_sections(earlier.statement), sections))
@@ -58,7 +58,7 @@ def rulebook(
         ]
         lines = [line for row in rows for line in zip_longest(*(wrap(cell, _CELL_WIDTH) for cell in row), fillvalue="")]
         print(table(("section", "name", f"at {earlier.height}", f"at {answer.height}"), lines))
-    say(f"{counted(len(changes), 'difference')} between heights {earlier.height} and {answer.height}")
+    echo(f"{counted(len(changes), 'difference')} between heights {earlier.height} and {answer.height}")
 
 
 def _sections(book: Rulebook) -> _Sections:

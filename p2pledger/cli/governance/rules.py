@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.governance.node_keys import tell_time_lock
+from p2pledger.cli.governance.node_keys import print_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.output import command, counted, echo, emit
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import DirectSending
 
@@ -76,9 +76,9 @@ def _print_standing(standing: RulesStanding, consortium: Consortium) -> None:
         print(f"activated  {version} from height {epoch * blocks + 1:,} on (epoch {epoch:,})")
     print(f"known      {NEWEST_RULES}")
     end = (standing.epoch + 1) * blocks
-    say(f"height {standing.height:,}, epoch {standing.epoch:,}, which ends with height {end:,}")
+    echo(f"height {standing.height:,}, epoch {standing.epoch:,}, which ends with height {end:,}")
     if any(version not in RULES_VERSIONS for version, _ in standing.to_come):
-        say(
+        echo(
             "this release does not support the scheduled version, so its nodes will stop before that height; install "
             "a newer one"
         )
@@ -119,9 +119,9 @@ def upgrade(
 
     async def run() -> tuple[str, RulesStanding]:
         async with remote.connect(node=common.node) as client:
-            step = Upgrade(remote, client, target, say)
+            step = Upgrade(remote, client, target, echo)
             if obstacle := await step.vote():
-                say(obstacle)
+                echo(obstacle)
             if wait:
                 await step.wait_until_in_force()
             return "" if wait else obstacle, await step.standing()
@@ -254,10 +254,10 @@ def submit(
     if Gate.ACTIVATION_BY_OPERATION.applies(standing.in_force):
         sending.send(remote, [remote.payer(payer or "CCDC")], [], lambda decimals: [operation])
         if not sending.simulate:
-            tell_time_lock(remote, sending.node, rules_message(proposal.network_id, proposal.version, proposal.epoch))
+            print_time_lock(remote, sending.node, rules_message(proposal.network_id, proposal.version, proposal.epoch))
         return
     if payer:
-        say(f"--payer {payer} has no effect: under rules version 1 the nodes read a file, and no transaction is sent")
+        echo(f"--payer {payer} has no effect: under rules version 1 the nodes read a file, and no transaction is sent")
     require_quorum(proposal, standing)
     names = [] if sending.simulate else lay_out(proposal, sending.directory)
     height = max(proposal.epoch, standing.epoch + 1) * remote.consortium.genesis.parameters.epoch_blocks + 1
@@ -266,7 +266,7 @@ def submit(
         emit("p2pledger.rules.submitted/1", values)
         return
     print(f"rules version {proposal.version} comes into force with height {height:,}")
-    say(
+    echo(
         f"the proposal would be copied to the nodes in {sending.directory}"
         if sending.simulate
         else f"read by {', '.join(names)}"
@@ -290,4 +290,4 @@ def _show(proposal: RulesProposal, file: Path, consortium: Consortium, as_json: 
     print(f"version    {proposal.version}")
     print(f"from       height {height:,} (epoch {proposal.epoch:,})")
     print(f"approvals  {len(approved)}")
-    say(f"{file} has {counted(len(approved), 'approval')}; next: approve it for a quorum, then submit it")
+    echo(f"{file} has {counted(len(approved), 'approval')}; next: approve it for a quorum, then submit it")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import Common, Only
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, print_rows, say
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list, print_rows
 from p2pledger.cli.shared.sending import DirectSending, Sending
 from p2pledger.cli.shared.views import line_of
 from p2pledger.cli.usage import native_money
@@ -109,9 +109,9 @@ def stake_show(
     ]
     print_rows(titles, cells)
     if member:
-        say(f"free native money: {sum(free.values()):,}")
+        echo(f"free native money: {sum(free.values()):,}")
     age = f"; coin-age for a block at height {height + 1}" if ages else ""
-    say(f"{counted(len(lines), 'stake')} at height {height}{age}")
+    echo(f"{counted(len(lines), 'stake')} at height {height}{age}")
 
 
 @app.command("add")
@@ -251,7 +251,7 @@ def delegates_show(common: Common) -> None:
         print(f"seed       {schedule.seed.hex()}")
         blocks = counted(len(mine), "final block")
         print(f"compared   {blocks} of this round: {'as ordered' if not wrong else 'NOT AS ORDERED'}")
-        say(f"height {height}, slot {schedule.slot:,}, epoch {schedule.epoch:,}")
+        echo(f"height {height}, slot {schedule.slot:,}, epoch {schedule.epoch:,}")
     if wrong:
         raise SystemExit(1)
 
@@ -269,7 +269,7 @@ def _stake(member: str, amount: int, key: str, sending: Sending) -> None:
     if ending and ending.first:
         identifier = ending.first.made
     if not sending.simulate:
-        say(f"stake {identifier}")
+        echo(f"stake {identifier}")
 
 
 def _unstake(member: str, stake: str, sending: Sending) -> None:

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.governance.node_keys import tell_time_lock
+from p2pledger.cli.governance.node_keys import print_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table, wants_csv
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_rows, short_id, table, wants_csv
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import DirectSending
 
@@ -81,9 +81,9 @@ def show(common: Common) -> None:
             print_rows(titles, [row for row in rows if row[0] == first])
     if genesis.engine == "simplex":
         blocks = genesis.parameters.epoch_blocks
-        say(f"height {height:,}, epoch {epoch:,}, which ends with height {(epoch + 1) * blocks:,}")
+        echo(f"height {height:,}, epoch {epoch:,}, which ends with height {(epoch + 1) * blocks:,}")
     else:
-        say(f"height {height:,}; under {genesis.engine} there is one epoch")
+        echo(f"height {height:,}; under {genesis.engine} there is one epoch")
 
 
 @app.command()
@@ -106,23 +106,26 @@ def attendance(common: Common) -> None:
     from p2pledger.engine.server.observability.attendance import Attendance
     from p2pledger.primitives.codec import Fields
 
-    async def ask() -> tuple[str, Fields]:
+    async def query() -> tuple[str, Fields]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:
             return client.node.name, Fields(await client.query("attendance", 1), what="attendance", count=3)
 
-    asked, answer = trio.run(ask)
+    node_name, answer = trio.run(query)
     since_ms, checks_proposals = answer.integer("since_ms"), bool(answer.integer("checks_proposals"))
     lines = [Attendance.decode(values) for values in answer.array("lines", most=4_096)]
     if common.as_json:
-        about = {"node": asked, "since_ms": since_ms, "checks_proposals": checks_proposals}
+        about = {"node": node_name, "since_ms": since_ms, "checks_proposals": checks_proposals}
         validators = [{**asdict(line), "key": line.key.hex()} for line in lines]
         emit("p2pledger.validators.attendance/1", {**about, "validators": validators})
         return
     rows = [(x.name, x.proposed, x.missed, x.withheld, x.excused, short_id(x.key), x.passed) for x in lines]
     print_rows(("name", ">proposed", ">missed", ">withheld", ">excused", "key", ">passed"), rows)
-    say(f"as {asked} saw it since {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(min(since_ms // 1_000, 2**37)))}")
+    echo(
+        f"as {node_name} saw it "
+        f"since {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(min(since_ms // 1_000, 2**37)))}"
+    )
     if not checks_proposals:
-        say(f"{asked} does not vote, so it excuses every turn without a block; ask a validator with --node")
+        echo(f"{node_name} does not vote, so it excuses every turn without a block; ask a validator with --node")
 
 
 @app.command()
@@ -212,7 +215,7 @@ def submit(
     _confirm_risks(proposal, remote, sending.node, is_accepted=accept_risk or sending.simulate)
     sending.send(remote, [remote.payer(payer)], [], lambda decimals: [operation])
     if not sending.simulate:
-        tell_time_lock(remote, sending.node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
+        print_time_lock(remote, sending.node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
 
 
 def _confirm_risks(
@@ -222,11 +225,11 @@ def _confirm_risks(
 
     from p2pledger.cluster.risks import seat_risks
 
-    async def ask() -> list[str]:
+    async def query() -> list[str]:
         async with remote.connect(node=node) as client:
             return await seat_risks(remote, client, proposal.seats, warn if is_early else None)
 
-    confirm(trio.run(ask), is_accepted=is_accepted)
+    confirm(trio.run(query), is_accepted=is_accepted)
 
 
 def _show(proposal: Proposal, file: Path, remote: RemoteNetwork | None, as_json: bool) -> None:
@@ -247,8 +250,8 @@ def _show(proposal: Proposal, file: Path, remote: RemoteNetwork | None, as_json:
     print(f"approvals  {len(approved)}")
     if remote is not None:
         blocks = remote.consortium.genesis.parameters.epoch_blocks
-        say(
+        echo(
             f"{file}: it can be submitted until height {(proposal.epoch - 1) * blocks:,}, and takes effect in "
             "the next epoch"
         )
-    say(f"{file} has {counted(len(approved), 'approval')}; next: approve it for a quorum, then submit it")
+    echo(f"{file} has {counted(len(approved), 'approval')}; next: approve it for a quorum, then submit it")

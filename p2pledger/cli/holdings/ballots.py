@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import command, counted, list_command, print_list, say, short_id, table
+from p2pledger.cli.output import command, counted, echo, list_command, print_list, short_id, table
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, day_text, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import Query, day_text, emit_response, time_text, who_text
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.primitives.errors import InvalidInput
 
@@ -57,7 +57,7 @@ def votes(asset: Annotated[str, typer.Argument(metavar="ASSET", help="A share cl
 
     answer, _ = query.read(lambda client, _: fetch_votes(client, asset), lists="votes")
     if query.as_json:
-        emit_statement("votes", answer)
+        emit_response("votes", answer)
         return
     print_list(
         answer.statement.lines,
@@ -69,7 +69,7 @@ def votes(asset: Annotated[str, typer.Argument(metavar="ASSET", help="A share cl
         ("result", _result_text),
         is_quiet=True,
     )
-    say(f"{counted(len(answer.statement.lines), 'vote')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'vote')} at height {answer.height}")
 
 
 def _result_text(line: HoldersVote) -> str:
@@ -88,7 +88,7 @@ def show(vote: _VoteArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, _: resolve_vote(client, vote))
     if query.as_json:
-        emit_statement("vote", answer)
+        emit_response("vote", answer)
         return
     line, count = answer.statement, to_vote(answer.statement)
     facts = {
@@ -119,7 +119,7 @@ def show(vote: _VoteArgument, query: Query) -> None:
     titles = [each.asset for each in count.classes]
     print(table(["class", *titles], rows, right=titles))
     if not line.shows_count:
-        say("This closed network shows the count when the vote has closed.")
+        echo("This closed network shows the count when the vote has closed.")
 
 
 @list_command
@@ -142,7 +142,7 @@ def ballots(
         lambda client, names: fetch_ballots(client, vote, account_named_by(names, who) if who else b"")
     )
     if query.as_json:
-        emit_statement("ballots", answer)
+        emit_response("ballots", answer)
         return
 
     def choices(line: BallotLine) -> str:
@@ -159,4 +159,4 @@ def ballots(
         ("ballot", choices),
         is_quiet=True,
     )
-    say(f"{counted(len(answer.statement.lines), 'line')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'line')} at height {answer.height}")

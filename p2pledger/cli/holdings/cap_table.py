@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from p2pledger.cli.options import JsonOption, Only
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, table, wants_csv
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list, table, wants_csv
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import PlainSending
-from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, day_text, emit_statement, plain_of, who_text
+from p2pledger.cli.shared.views import CurrentQuery, Query, day_text, emit_response, plain_of, source_at, who_text
 from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
@@ -46,7 +46,7 @@ def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awa
     return trio.run(run)
 
 
-def _read(query: Query, company: str, ask: Callable[[ViewSource, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
+def _read(query: Query, company: str, fetch: Callable[[ViewSource, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
     """Read the cap table at a date from the journal, which includes imported history; at other moments from an
     index.
     """
@@ -60,14 +60,14 @@ def _read(query: Query, company: str, ask: Callable[[ViewSource, bytes], Awaitab
         unreadable: RequestFailed | None = None
         if kind == "day":
             try:
-                return await ask(await replayed(client, account, day), account)
+                return await fetch(await replayed(client, account, day), account)
             except RequestFailed as error:
                 if error.code not in ("not_entitled", "pruned"):
                     raise
                 unreadable = error
-        async with asked_at(client, query.at) as asked:
+        async with source_at(client, query.at) as requested:
             try:
-                return await ask(asked, account)
+                return await fetch(requested, account)
             except RequestFailed as error:
                 # Only the journal has the days before an import.
                 raise unreadable if unreadable and error.code == "unknown_company" else error from None
@@ -105,7 +105,7 @@ def show(
 
     (answer, records), names = _read(query, company, cap_table_with_records)
     if query.as_json:
-        return emit_statement("cap_table", answer, records=[plain_of(each) for each in records])
+        return emit_response("cap_table", answer, records=[plain_of(each) for each in records])
     found = answer.statement
     classes = {each.asset: each.name for each in found.classes}
     stakes = [(each.name or who_text(names, each.account), each) for each in found.stakes]
@@ -143,9 +143,9 @@ def show(
             print(f"\n{_classes(found)}" + "\n" * bool(records))
             _print_records(records, names, is_quiet=True)
     totals = f"{_number(found.outstanding)} shares outstanding, {_number(found.fully_diluted)} fully diluted"
-    say(f"{totals} on {day_text(found.day)}" + "; the cap table is not complete yet" * (not found.is_complete))
+    echo(f"{totals} on {day_text(found.day)}" + "; the cap table is not complete yet" * (not found.is_complete))
     if found.has_uncounted_rights:
-        say("fully diluted leaves out warrants, convertibles and appreciation rights")
+        echo("fully diluted leaves out warrants, convertibles and appreciation rights")
     return None
 
 
@@ -204,7 +204,7 @@ def records(company: CompanyArgument, query: _Query) -> None:
 
     answer, names = _read(query, company, fetch_records)
     if query.as_json:
-        return emit_statement("cap_table_records", answer)
+        return emit_response("cap_table_records", answer)
     return _print_records(answer.statement.lines, names)
 
 
@@ -219,7 +219,7 @@ def chain(company: CompanyArgument, label: LabelArgument, query: _Query) -> None
 
     answer, names = _read(query, company, lambda source, account: fetch_certificate_chain(source, account, label))
     if query.as_json:
-        return emit_statement("certificate_chain", answer)
+        return emit_response("certificate_chain", answer)
     print_list(
         answer.statement.lines,
         ("certificate", lambda line: line.label),
@@ -233,7 +233,9 @@ def chain(company: CompanyArgument, label: LabelArgument, query: _Query) -> None
         ("successors", lambda line: " ".join(line.successors)),
     )
     if unread := answer.statement.unread:
-        say(f"the chain goes on with {counted(len(unread), 'certificate')} that it is too long for, or that are hidden")
+        echo(
+            f"the chain goes on with {counted(len(unread), 'certificate')} that it is too long for, or that are hidden"
+        )
     return None
 
 
@@ -249,7 +251,7 @@ def grants(company: CompanyArgument, query: _Query) -> None:
 
     answer, names = _read(query, company, fetch_grants)
     if query.as_json:
-        return emit_statement("option_grants", answer)
+        return emit_response("option_grants", answer)
     return print_list(
         answer.statement.lines,
         ("grant", lambda line: line.label),
@@ -282,7 +284,7 @@ def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> No
             error.hint = "This shows only grants. For the vesting of shares and warrants: p2pledger captable records"
         raise
     if query.as_json:
-        return emit_statement("grant_vesting", answer)
+        return emit_response("grant_vesting", answer)
     found, grant = answer.statement, answer.statement.grant
     print_list(
         found.instalments,
@@ -293,9 +295,9 @@ def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> No
     counts = {name: getattr(grant, name) for name in ("vested", "exercised", "cancelled", "exercisable")}
     counts |= {"accelerated": found.accelerated} if found.accelerated != "0" else {}
     listed = ", ".join(f"{_number(count)} {name}" for name, count in counts.items())
-    say(f"of {_number(grant.quantity)} options on {day_text(found.day)}: {listed}")
+    echo(f"of {_number(grant.quantity)} options on {day_text(found.day)}: {listed}")
     if found.awaits:
-        say(f"not recorded yet: {', '.join(found.awaits)}")
+        echo(f"not recorded yet: {', '.join(found.awaits)}")
     return None
 
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import counted, emit, list_command, print_list, say, short_id
+from p2pledger.cli.output import counted, echo, emit, list_command, print_list, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, plain_of, time_text, who_text
+from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_response, plain_of, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
@@ -25,7 +25,7 @@ def channels(owner: WhoArgument, query: Query) -> None:
     """
     answer, names = query.read(lambda client, names: client.channels(account_named_by(names, owner)))
     if query.as_json:
-        emit_statement("channels", answer)
+        emit_response("channels", answer)
         return
     lines = answer.statement.lines
     print_list(
@@ -37,7 +37,7 @@ def channels(owner: WhoArgument, query: Query) -> None:
         ("readers", lambda line: ", ".join(who_text(names, each) for each in line.readers)),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'channel')} at height {answer.height}")
+    echo(f"{counted(len(lines), 'channel')} at height {answer.height}")
 
 
 @list_command
@@ -85,10 +85,10 @@ def entries(
     else:
         _print_entries(lines, names)
     if not is_verified:
-        say("NOT VERIFIED: earlier entries have been pruned, so these are only the node's word")
+        echo("NOT VERIFIED: earlier entries have been pruned, so these are only the node's word")
         raise SystemExit(1)
     if not query.as_json:
-        say(f"{len(lines):,} of {counted(lines[-1].position if lines else 0, 'entry', 'entries')}, verified")
+        echo(f"{len(lines):,} of {counted(lines[-1].position if lines else 0, 'entry', 'entries')}, verified")
 
 
 def _print_entries(lines: list[Entry], names: Names) -> None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, MetricsOption
-from p2pledger.cli.output import command, counted, emit, say, table
+from p2pledger.cli.output import command, counted, echo, emit, table
 from p2pledger.cli.shared.index_options import (
     AssetOption,
     FromOption,
@@ -162,7 +162,7 @@ def export(
             if each.name == "ledger" and each not in named and not source.is_whole:
                 continue
             if each.name == "postings" and each not in named and not source.index.has_causes(*period):
-                say("postings is left out: this index gets its business causes while its node runs")
+                echo("postings is left out: this index gets its business causes while its node runs")
                 is_complete = False
                 continue
             for part, rows in files.export(source, each, Path(out), form):
@@ -174,7 +174,7 @@ def export(
                     if rows is not None or not proofs_path(part).exists():
                         write_proofs(source, part)
                     done[-1]["proofs"] = str(proofs_path(part))
-                    say(f"its proofs are in {proofs_path(part)}")
+                    echo(f"its proofs are in {proofs_path(part)}")
         height, skipped = source.selection.last, sum(each["skipped"] for each in done)
         if as_json:
             emit(
@@ -182,7 +182,7 @@ def export(
                 {"network_id": source.past.genesis.network_id.hex(), "height": height, "files": done},
             )
         only = f"; only what {reader} may read" if source.scope else ""
-        say(f"{counted(len(done) - skipped, 'file')} written, {skipped:,} there already, up to height {height}{only}")
+        echo(f"{counted(len(done) - skipped, 'file')} written, {skipped:,} there already, up to height {height}{only}")
     if not is_complete:
         raise SystemExit(1)
 
@@ -200,7 +200,7 @@ def _provable(source: Source) -> Source:
         raise InvalidInput(f"blocks have no finality certificates under {engine}", hint=hint, code="wrong_engine")
     if not 0 < last == source.past.finals.newest_height():
         return source
-    say(f"height {last} can be proved only after the next block; height {last - 1} answers")
+    echo(f"height {last} can be proved only after the next block; height {last - 1} answers")
     return Source(source.past, replace(source.selection, last=last - 1))
 
 
@@ -280,7 +280,7 @@ def sql(
             sys.stdout.buffer.writelines(line.encode() for line in lines)
         sys.stdout.flush()
         only = f"; only from what {reader} may read" if source.scope else ""
-        say(f"{counted(result.count, 'row')} at height {height}{only}")
+        echo(f"{counted(result.count, 'row')} at height {height}{only}")
 
 
 def _print(result: Result) -> None:

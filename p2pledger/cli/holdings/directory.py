@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from p2pledger.cli.options import SecurityArgument
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, short_id
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list, short_id
 from p2pledger.cli.shared.views import Query, plain_of, time_of, who_text
 from p2pledger.client.api.reading.paging import fetch_all_pages
 
@@ -23,11 +23,11 @@ _PAGE: Final = 1_000
 def parties(query: Query) -> None:
     """List all parties by name, with their roles, countries and LEIs."""
 
-    async def ask(client: Queries, names: Names) -> tuple[list[DirectoryLine], dict[str, object]]:
+    async def fetch(client: Queries, names: Names) -> tuple[list[DirectoryLine], dict[str, object]]:
         found = await fetch_all_pages(client.directory, key=lambda line: line.name.casefold())
         return [line for line in found.statement.lines if line.name], {"height": found.height, **time_of(client)}
 
-    (lines, state), _ = query.read(ask)
+    (lines, state), _ = query.read(fetch)
     if query.as_json:
         emit("p2pledger.parties/1", {**state, "lines": plain_of(tuple(lines))})
         return
@@ -39,7 +39,7 @@ def parties(query: Query) -> None:
         ("lei", lambda line: line.lei),
         ("account", lambda line: short_id(line.account)),
     )
-    say(f"{len(lines):,} {'party' if len(lines) == 1 else 'parties'}")
+    echo(f"{len(lines):,} {'party' if len(lines) == 1 else 'parties'}")
 
 
 @list_command
@@ -48,7 +48,7 @@ def assets(query: Query) -> None:
     from p2pledger.primitives.names import AssetKind, asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> tuple[list[AssetLine], dict[str, object]]:
+    async def fetch(client: Queries, names: Names) -> tuple[list[AssetLine], dict[str, object]]:
         lines: list[AssetLine] = []
         while True:
             page = await client.assets(after=lines[-1].asset if lines else b"", limit=_PAGE)
@@ -56,7 +56,7 @@ def assets(query: Query) -> None:
             if len(page.lines) < _PAGE:
                 return lines, {"height": page.height, **time_of(client)}
 
-    (lines, state), names = query.read(ask)
+    (lines, state), names = query.read(fetch)
     if query.as_json:
         emit("p2pledger.assets/1", {**state, "lines": plain_of(tuple(lines))})
         return
@@ -68,7 +68,7 @@ def assets(query: Query) -> None:
         ("issuer", lambda line: who_text(names, line.issuer)),
         (">outstanding", lambda line: amount_text(line.issued - line.redeemed, line.decimals)),
     )
-    say(counted(len(lines), "asset"))
+    echo(counted(len(lines), "asset"))
 
 
 @command
@@ -90,7 +90,7 @@ def show_asset(asset: SecurityArgument, query: Query) -> None:
     wanted = asset_id(asset)
     before = (int.from_bytes(wanted, "big") - 1).to_bytes(len(wanted), "big")
 
-    async def ask(client: Queries, names: Names) -> tuple[AssetLine, InstrumentRow | None, str, dict[str, object]]:
+    async def fetch(client: Queries, names: Names) -> tuple[AssetLine, InstrumentRow | None, str, dict[str, object]]:
         require_asset(names.decimals, wanted)
         page = await client.assets(after=before, limit=1)
         if not page.lines or page.lines[0].asset != wanted:
@@ -100,7 +100,7 @@ def show_asset(asset: SecurityArgument, query: Query) -> None:
         state = {"height": page.height, **time_of(client)}
         return page.lines[0], InstrumentRow.decode(row) if row else None, f"{face:f}" if face else "", state
 
-    (line, row, face_value, state), names = query.read(ask, asset=wanted)
+    (line, row, face_value, state), names = query.read(fetch, asset=wanted)
     facts = {
         "asset": asset_text(wanted),
         "name": line.name,
@@ -132,4 +132,4 @@ def show_asset(asset: SecurityArgument, query: Query) -> None:
         if value:
             print(f"{name.replace('_', ' '):<14} {escape_invisible(value)}")
     if row is None:
-        say("it has no reference data; 'p2pledger asset describe' enters them")
+        echo("it has no reference data; 'p2pledger asset describe' enters them")

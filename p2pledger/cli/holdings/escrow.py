@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.output import command
-from p2pledger.cli.shared.views import Query, emit_statement, time_text
+from p2pledger.cli.shared.views import Query, emit_response, time_text
 from p2pledger.primitives.codec import U64_MAX
 
 if TYPE_CHECKING:
@@ -25,12 +25,12 @@ def secret(
     """Show the status of a hash-locked escrow, and its secret once it is claimed or fulfilled."""
     from p2pledger.client.api.preparing.references import resolve_identifier
 
-    async def ask(client: Queries, _: Names) -> Viewed[HashLock]:
+    async def fetch(client: Queries, _: Names) -> Viewed[HashLock]:
         return await client.hash_lock(await resolve_identifier(client, "escrow", escrow))
 
-    answer, _ = query.read(ask)
+    answer, _ = query.read(fetch)
     if query.as_json:
-        emit_statement("hash_lock", answer)
+        emit_response("hash_lock", answer)
         return
     lock = answer.statement
     print(f"status    {lock.status}")

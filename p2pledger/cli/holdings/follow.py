@@ -102,8 +102,8 @@ def plain_event(event: Event) -> dict[str, Any]:
             return value.hex()
         return f"{value:f}" if isinstance(value, Decimal) else value
 
-    said = {name: plain(value) for name, value in asdict(event).items()}
-    return {"event": type(event).__name__.lower(), "time": event.time.isoformat(timespec="milliseconds"), **said}
+    stated = {name: plain(value) for name, value in asdict(event).items()}
+    return {"event": type(event).__name__.lower(), "time": event.time.isoformat(timespec="milliseconds"), **stated}
 
 
 @command

@@ -11,7 +11,7 @@ from dataclasses import asdict
 
 import trio
 
-from p2pledger.cli.output import counted, emit, say
+from p2pledger.cli.output import counted, echo, emit
 from p2pledger.engine.server.hosting.runner import STOP_SIGNALS, Runner
 from p2pledger.engine.server.observability.monitoring import Metrics, Status, blocked_status, serving_status
 from p2pledger.oversight.data.follow import Reached, Waiting, Written
@@ -40,7 +40,7 @@ def report(
                     height = event.height
                 elif isinstance(event, Waiting):
                     counts["failures"] += 1
-                    say(f"{event.why}; trying again in {event.seconds:g} s")
+                    echo(f"{event.why}; trying again in {event.seconds:g} s")
                 else:
                     counts["rows"] += event.rows
 
@@ -52,7 +52,7 @@ def report(
         metrics.add("export_rows_total", "Rows written.", counts["rows"])
         metrics.add("export_failures_total", "Rounds that found the store or the index away.", counts["failures"])
 
-    def ask_to_stop() -> None:
+    def request_stop() -> None:
         stop.set()
         for number in STOP_SIGNALS:  # A second signal ends the process, which loses nothing either.
             signal.signal(number, signal.SIG_DFL)
@@ -61,7 +61,7 @@ def report(
         runner.notify_started()
         await trio.to_thread.run_sync(export)
 
-    runner.on_stop = ask_to_stop
+    runner.on_stop = request_stop
     runner.probe.set_callbacks(check, measure)
     runner.run(run)
-    say(f"the data set is complete up to height {height}" if height >= 0 else "stopped before the first round")
+    echo(f"the data set is complete up to height {height}" if height >= 0 else "stopped before the first round")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from p2pledger.cli.options import SecurityArgument
-from p2pledger.cli.output import counted, list_command, print_list, say
+from p2pledger.cli.output import counted, echo, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, day_text, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, day_text, emit_response, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import ActionLine, IncomeLine
@@ -30,7 +30,7 @@ def actions(
     named = asset_id(asset)
     answer, _ = query.read(lambda client, names: client.actions(named), asset=named)
     if query.as_json:
-        emit_statement("actions", answer)
+        emit_response("actions", answer)
         return
 
     def money(line: ActionLine, amount: int) -> str:
@@ -60,7 +60,7 @@ def actions(
         ("next", lambda line: line.next),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'corporate action')} of {asset} at height {answer.height}")
+    echo(f"{counted(len(lines), 'corporate action')} of {asset} at height {answer.height}")
 
 
 @list_command
@@ -75,7 +75,7 @@ def income(who: WhoArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, names: client.income(account_named_by(names, who)))
     if query.as_json:
-        emit_statement("income", answer)
+        emit_response("income", answer)
         return
 
     def units(line: IncomeLine) -> str:
@@ -96,4 +96,4 @@ def income(who: WhoArgument, query: Query) -> None:
         ("next", lambda line: line.next),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'payment')} for {who} at height {answer.height}")
+    echo(f"{counted(len(lines), 'payment')} for {who} at height {answer.height}")

@@ -12,15 +12,15 @@ from p2pledger.cli.output import (
     Column,
     command,
     counted,
+    echo,
     emit,
     list_command,
     print_list,
-    say,
     short_id,
     table,
     wants_csv,
 )
-from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_named, plain_of, time_of, who_text
+from p2pledger.cli.shared.views import CurrentQuery, Query, number_named, plain_of, source_at, time_of, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.customers import CustomerHolding
     from p2pledger.primitives.responses.queries import BlockAnswer, HoldingsAnswer
     from p2pledger.primitives.responses.views import SettledLine
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 block_app = typer.Typer(help="Inspect blocks.", no_args_is_help=True)
 
@@ -82,11 +82,11 @@ def holdings(
     async def run() -> tuple[HoldingsAnswer, dict[bytes, Balance], dict[str, str], dict[str, int]]:
         async with (
             remote.connect(query.reader or remote.member_if_local(member), query.node) as client,
-            asked_at(client, query.at) as asked,
+            source_at(client, query.at) as requested,
         ):
-            at_brokers.extend(await fetch_customer_holdings(asked, account))
+            at_brokers.extend(await fetch_customer_holdings(requested, account))
             try:
-                answer = await asked.holdings(account)
+                answer = await requested.holdings(account)
             except RequestFailed as refusal:
                 if at_brokers and refusal.code == "not_entitled":
                     name = (await fetch_labels(client, [at_brokers[0].account])).get(at_brokers[0].account)
@@ -97,12 +97,12 @@ def holdings(
             for broker in {line.broker for line in at_brokers if line.is_share}:
                 labels.setdefault(broker, (await client.party(broker)).name)
             decimals = await decimals_of(client, [line.asset for line in answer.lines])
-            frozen = await fetch_frozen(asked, [account])
+            frozen = await fetch_frozen(requested, [account])
             balances = {
                 line.asset: Balance(line.free, line.locked, frozen[account, line.asset], decimals[line.asset])
                 for line in answer.lines
             }
-            return answer, balances, time_of(asked), {} if query.at else await _native_money(client, account)
+            return answer, balances, time_of(requested), {} if query.at else await _native_money(client, account)
 
     answer, balances, time, native = trio.run(run)
     if query.as_json:
@@ -140,12 +140,12 @@ def holdings(
     if wants_csv():
         print_list(balances, ("asset", asset_text), *balance_columns(balances))
         if at_brokers:
-            say(f"{member} also has holdings at brokers, which the table and --json list")
+            echo(f"{member} also has holdings at brokers, which the table and --json list")
     else:
         _print_holdings(account, balances, at_brokers, {account: member, **labels})
-    say(f"{member} at height {answer.height}")
+    echo(f"{member} at height {answer.height}")
     if native:
-        say(f"native money: {native['free']:,} at height {native['height']}")
+        echo(f"native money: {native['free']:,} at height {native['height']}")
 
 
 def _print_holdings(
@@ -175,7 +175,7 @@ async def _native_money(client: Client, account: bytes) -> dict[str, int]:
         row = await client.row(Table.NATIVE, account)
     except RequestFailed as error:
         if error.code == "not_ready" and client.seen_height:
-            say("native money is not shown: this node can certify it after its next block")
+            echo("native money is not shown: this node can certify it after its next block")
         return {}
     return {} if row.value is None else {"free": Native.decode(row.value).free, "height": row.height}
 
@@ -225,7 +225,7 @@ def show(
             settled += await fetch_taken_offers(client, consortium.genesis, height, ended, names.decimals)
             if height and (await client.books()).statement.lines:
                 if (fills := await fetch_block_fills(client, height)) is None:
-                    say("trades in order books are not shown: no index has this block")
+                    echo("trades in order books are not shown: no index has this block")
                 settled += fills or ()
             return answer, found, before_ms, ended, names, settled
 
@@ -234,8 +234,8 @@ def show(
     for signed, code in transactions:
         outcome = Reason(code).title
         for operation in signed.transaction.operations:
-            told = _row_of(operation, names)
-            rows.append({"transaction": signed.id.hex(), **told, "outcome": outcome})
+            reported = _row_of(operation, names)
+            rows.append({"transaction": signed.id.hex(), **reported, "outcome": outcome})
     moved = [
         {
             "what": f"{line.what} {line.name}",
@@ -326,12 +326,12 @@ def _row_of(operation: Operation, names: Names) -> dict[str, str]:
         return names.name_of(account) or account.hex()
 
     def row(
-        what: str, giver: str, receiver: str, asset: bytes | None = None, units: int | None = None
+        what: str, deliverer: str, receiver: str, asset: bytes | None = None, units: int | None = None
     ) -> dict[str, str]:
         amount = "" if asset is None or units is None else amount_text(units, decimals.get(asset, 0))
         return {
             "what": what,
-            "from": giver,
+            "from": deliverer,
             "to": receiver,
             "asset": "" if asset is None else asset_text(asset),
             "amount": amount,
@@ -374,7 +374,7 @@ def _other_row(
 ) -> dict[str, str]:
     """Return a market operation's table row from its schema: its first two accounts, first asset and its amount."""
     from p2pledger.primitives.schema.fields import Account, Amount, AssetName
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
     def first(kind: type[Any], count: int) -> list[Any]:
         values = [getattr(operation, item.name) for item in operation.form if isinstance(item, kind)]
@@ -383,8 +383,8 @@ def _other_row(
     accounts = [name(account) for account in first(Account, 2)]
     [asset], [amount] = first(AssetName, 1) or [None], first(Amount, 1) or [None]
     what = operation_name(type(operation)).replace("_", " ")
-    giver, receiver = (*accounts, "", "")[:2]
-    return row(what, giver, receiver, asset, amount)
+    deliverer, receiver = (*accounts, "", "")[:2]
+    return row(what, deliverer, receiver, asset, amount)
 
 
 def _moment(time_ms: int) -> str:

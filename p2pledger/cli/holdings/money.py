@@ -6,8 +6,8 @@ from typing import Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import Column, list_command, listing, print_list, say
-from p2pledger.cli.shared.views import PublicQuery, emit_statement
+from p2pledger.cli.output import Column, echo, list_command, listing, print_list
+from p2pledger.cli.shared.views import PublicQuery, emit_response
 
 money_app = typer.Typer(help="Authorise and attest money, and pay across banks.", no_args_is_help=True)
 
@@ -34,7 +34,7 @@ def money_supply(
 
     answer, _ = query.read(lambda client, names: client.money_supply())
     if query.as_json:
-        emit_statement("money.supply", answer)
+        emit_response("money.supply", answer)
         return
     total_columns: tuple[Column[Any], ...] = (
         ("currency", lambda line: line.currency),
@@ -62,4 +62,4 @@ def money_supply(
         ),
     )
     print(f"\n{listing(answer.statement.totals, *total_columns)}")
-    say(f"at height {answer.height}")
+    echo(f"at height {answer.height}")

@@ -12,7 +12,7 @@ import typer
 
 from p2pledger.cli.holdings.offerings import CampaignArgument, OfferingArgument
 from p2pledger.cli.options import JsonOption, SignerArgument
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.errors import InvalidInput
@@ -83,7 +83,7 @@ def secret(file: _SecretFile, as_json: JsonOption = False) -> None:
         emit("p2pledger.secret/1", {"file": str(file), "hash": digest})
     else:
         print(digest)
-    say(f"Keep {file} to yourself until the close. Without it the lottery fails")
+    echo(f"Keep {file} to yourself until the close. Without it the lottery fails")
 
 
 @sends("reveal_secret")

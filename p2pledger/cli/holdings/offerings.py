@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import command, counted, emit, list_command, listing, print_list, say, short_id
-from p2pledger.cli.shared.views import CurrentQuery, Query, emit_statement, time_text, who_text
+from p2pledger.cli.output import command, counted, echo, emit, list_command, listing, print_list, short_id
+from p2pledger.cli.shared.views import CurrentQuery, Query, emit_response, time_text, who_text
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import asset_text
 
@@ -42,7 +42,7 @@ def offerings(
 
     answer, names = query.read(lambda client, _: fetch_offerings(client, security), lists="offerings")
     if query.as_json:
-        emit_statement("offerings", answer)
+        emit_response("offerings", answer)
         return
     print_list(
         answer.statement.lines,
@@ -57,7 +57,7 @@ def offerings(
         ("status", lambda line: line.status),
         is_quiet=True,
     )
-    say(f"{counted(len(answer.statement.lines), 'offering')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'offering')} at height {answer.height}")
 
 
 def _facts(line: OfferingLine, names: Names) -> dict[str, object]:
@@ -104,11 +104,11 @@ def show(offering: OfferingArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, _: resolve_offering(client, offering))
     if query.as_json:
-        emit_statement("offering", answer)
+        emit_response("offering", answer)
         return
     _print_facts(_facts(answer.statement, names))
     if answer.statement.is_campaign:
-        say("'p2pledger company campaign show' adds its milestones and votes")
+        echo("'p2pledger company campaign show' adds its milestones and votes")
 
 
 @command
@@ -118,7 +118,7 @@ def campaign(campaign: CampaignArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, _: resolve_campaign(client, campaign))
     if query.as_json:
-        emit_statement("campaign", answer)
+        emit_response("campaign", answer)
         return
     found = answer.statement
     facts = {
@@ -169,7 +169,7 @@ def subscriptions(
 
     answer, names = query.read(lambda client, names: fetch_subscriptions(client, names, offering, party))
     if query.as_json:
-        emit_statement("subscriptions", answer)
+        emit_response("subscriptions", answer)
         return
 
     def refunded(line: SubscriptionLine) -> str:
@@ -195,7 +195,7 @@ def subscriptions(
         ("result", lambda line: line.result + f": {line.reason}" * bool(line.reason)),
         is_quiet=True,
     )
-    say(f"{counted(len(answer.statement.lines), 'subscription')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'subscription')} at height {answer.height}")
 
 
 @command
@@ -212,6 +212,6 @@ def draw(offering: OfferingArgument, query: CurrentQuery) -> None:
     else:
         _print_facts({"seed": found.seed, "entries": found.entries, "winners": " ".join(map(str, found.winners))})
     if not found.is_valid:
-        say("The ledger's secrets or awards DIFFER from this draw")
+        echo("The ledger's secrets or awards DIFFER from this draw")
         raise SystemExit(1)
-    say(f"Both secrets have their hashes, and the ledger has drawn the same {counted(len(found.winners), 'winner')}")
+    echo(f"Both secrets have their hashes, and the ledger has drawn the same {counted(len(found.winners), 'winner')}")

@@ -10,15 +10,15 @@ import typer
 
 from p2pledger.cli.holdings.balances import Balance, balance_columns
 from p2pledger.cli.options import LimitOption, SecurityArgument
-from p2pledger.cli.output import counted, emit, list_command, print_list, print_rows, say, short_id, wants_csv
+from p2pledger.cli.output import counted, echo, emit, list_command, print_list, print_rows, short_id, wants_csv
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.views import (
     PublicQuery,
     Query,
     ReaderOption,
     WhoArgument,
-    asked_at,
-    emit_statement,
+    emit_response,
+    source_at,
     time_of,
     who_text,
 )
@@ -39,7 +39,7 @@ def positions(who: WhoArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, names: client.positions(account_named_by(names, who)))
     if query.as_json:
-        emit_statement("positions", answer)
+        emit_response("positions", answer)
         return
     rows = []
     for line in answer.statement.lines:
@@ -65,7 +65,7 @@ def positions(who: WhoArgument, query: Query) -> None:
                 reason = f"{amount_text(each.amount, line.decimals)} of the above under order {short_id(each.order, 8)}"
                 rows.append((*holding, each.bucket, "", reason))
     print_rows(("account", "asset", "bucket", ">amount", "for"), rows)
-    say(f"{who} at height {answer.height}")
+    echo(f"{who} at height {answer.height}")
 
 
 @list_command
@@ -95,7 +95,7 @@ def holders(
     balances: dict[bytes, Balance] = {}
     labels: dict[bytes, str] = {}
 
-    async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
+    async def fetch() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
         """Fetch the holders, and look up only their names, since the ledger may have a million parties."""
         async with remote.connect(query.reader, query.node) as client:
             decimals = (await decimals_of(client, [named]))[named]
@@ -103,29 +103,29 @@ def holders(
                 behind = bytes.fromhex(after)
             else:
                 behind = account_named_by(await known_names(client, remote), after)
-            async with asked_at(client, query.at, named) as asked:
-                answer = await asked.holders(named, after=behind, limit=limit)
+            async with source_at(client, query.at, named) as requested:
+                answer = await requested.holders(named, after=behind, limit=limit)
                 page, found = answer, list(answer.lines)
                 while wants_csv() and len(page.lines) == limit:
-                    page = await asked.holders(named, after=page.lines[-1].account, limit=limit)
+                    page = await requested.holders(named, after=page.lines[-1].account, limit=limit)
                     found += page.lines
                 if page.height != answer.height:
                     what = f"the ledger went from height {answer.height} to {page.height} between the list's pages"
                     hint = f"Units may have been counted twice or not at all. Give --at {answer.height}"
                     raise P2PLedgerError(what, hint=hint, code="state_changed")
                 answer = replace(answer, lines=tuple(found))
-                names = {line.account: (await asked.party(line.account)).name for line in answer.lines}
+                names = {line.account: (await requested.party(line.account)).name for line in answer.lines}
                 labels.update({} if wants_csv() else await fetch_labels(client, names))
-                frozen = await fetch_frozen(asked, list(names), named)
+                frozen = await fetch_frozen(requested, list(names), named)
                 for line in answer.lines:
                     balances[line.account] = Balance(line.free, line.locked, frozen[line.account, named], decimals)
-                return answer, decimals, names, time_of(asked)
+                return answer, decimals, names, time_of(requested)
 
-    answer, decimals, names, time = trio.run(ask)
+    answer, decimals, names, time = trio.run(fetch)
     height, lines = answer.height, answer.lines
     more = lines[-1].account.hex() if len(lines) == limit and not wants_csv() else ""
     if query.as_json:
-        told = [
+        reported = [
             {
                 "account": line.account.hex(),
                 "name": names[line.account] or None,
@@ -138,7 +138,7 @@ def holders(
             for line in lines
         ]
         values = {"asset": asset, "decimals": decimals, "height": height, **time}
-        emit("p2pledger.holders/1", {**values, "holders": told, "next": more})
+        emit("p2pledger.holders/1", {**values, "holders": reported, "next": more})
         return
     print_list(
         balances,
@@ -146,9 +146,9 @@ def holders(
         ("+account", bytes.hex),
         *balance_columns(balances),
     )
-    say(f"{counted(len(lines), 'holder')} of {asset} at height {height}")
+    echo(f"{counted(len(lines), 'holder')} of {asset} at height {height}")
     if more:
-        say(f"more: --after {more}")
+        echo(f"more: --after {more}")
 
 
 @list_command
@@ -164,7 +164,7 @@ def investor(who: WhoArgument, reader: ReaderOption, query: PublicQuery) -> None
         lambda client, names: client.investor(account_named_by(names, reader), account_named_by(names, who))
     )
     if query.as_json:
-        emit_statement("investor", answer)
+        emit_response("investor", answer)
         return
     print_list(
         answer.statement.lines,
@@ -175,7 +175,7 @@ def investor(who: WhoArgument, reader: ReaderOption, query: PublicQuery) -> None
         (">in omnibus accounts", lambda line: amount_text(line.held_for_him, line.decimals)),
         ("(note)", lambda line: "mirror" if line.is_mirror else ""),
     )
-    say(f"{who} at height {answer.height}, seen as {answer.statement.seen_as}")
+    echo(f"{who} at height {answer.height}, seen as {answer.statement.seen_as}")
 
 
 @list_command
@@ -201,7 +201,7 @@ def look_through(
         asset=named,
     )
     if query.as_json:
-        emit_statement("look_through", answer)
+        emit_response("look_through", answer)
         return
     decimals = answer.statement.decimals
     print_list(
@@ -209,4 +209,4 @@ def look_through(
         ("beneficiary", lambda line: line.name or line.party.hex()),
         (">amount", lambda line: amount_text(line.amount, decimals)),
     )
-    say(f"of {amount_text(answer.statement.total, decimals)}, seen as {answer.statement.seen_as}")
+    echo(f"of {amount_text(answer.statement.total, decimals)}, seen as {answer.statement.seen_as}")

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import counted, list_command, print_list, say
+from p2pledger.cli.output import counted, echo, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import PublicQuery, Query, WhoArgument, emit_response, time_text, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -38,7 +38,7 @@ def show(
 
     answer, names = query.read(lambda client, _: resolve_reorganisation(client, action))
     if query.as_json:
-        emit_statement("reorganisation", answer)
+        emit_response("reorganisation", answer)
         return
     found = answer.statement
     print_list(
@@ -49,12 +49,12 @@ def show(
         (">elected", lambda line: line.elected),
     )
     status = status_text(found.status, found.next)
-    say(f"{found.kind.replace('_', ' ')} of {names.asset_label(found.asset)}, {status}: {found.next}")
+    echo(f"{found.kind.replace('_', ' ')} of {names.asset_label(found.asset)}, {status}: {found.next}")
     by, needs = who_text(names, found.by), _amounts(found.needs)
     if found.status == "announced" and found.needs:
-        say(f"{by} must provide about {needs}. Trades and elections change this; it lapses if anything is missing")
+        echo(f"{by} must provide about {needs}. Trades and elections change this; it lapses if anything is missing")
     elif found.needs and found.status != "withdrawn":
-        say(f"{by} {'had to provide' if found.status == 'lapsed' else 'provides'} {needs}")
+        echo(f"{by} {'had to provide' if found.status == 'lapsed' else 'provides'} {needs}")
 
 
 @list_command
@@ -68,7 +68,7 @@ def outturns(who: WhoArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, names: fetch_outturns(client, account_named_by(names, who)))
     if query.as_json:
-        emit_statement("outturns", answer)
+        emit_response("outturns", answer)
         return
     lines = answer.statement.lines
     print_list(
@@ -83,4 +83,4 @@ def outturns(who: WhoArgument, query: Query) -> None:
         ("id", lambda line: line.action.hex()),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'outturn')} for {who} at height {answer.height}")
+    echo(f"{counted(len(lines), 'outturn')} for {who} at height {answer.height}")

@@ -20,8 +20,8 @@ from p2pledger.cli.options import (
     NodeOption,
     Target,
 )
-from p2pledger.cli.output import Column, command, counted, emit, list_command, print_list, say
-from p2pledger.cli.shared.views import PublicQuery, emit_statement
+from p2pledger.cli.output import Column, command, counted, echo, emit, list_command, print_list
+from p2pledger.cli.shared.views import PublicQuery, emit_response
 from p2pledger.cli.unfinished import current_command
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
@@ -94,7 +94,7 @@ def _report(kind: str, values: dict[str, Any], text: str, as_json: bool) -> None
 def _require_reached(keys: Sequence[str]) -> None:
     """Exit with a failure if these mintettes lack the period."""
     for key in keys:
-        say(f"mintette {key[:16]} lacks the period: start it, and run 'p2pledger money rscoin resume'")
+        echo(f"mintette {key[:16]} lacks the period: start it, and run 'p2pledger money rscoin resume'")
     if keys:
         raise SystemExit(1)
 
@@ -129,11 +129,11 @@ def show(asset: _Asset, query: PublicQuery) -> None:
     money = asset_id(asset)
     answer, _ = query.read(lambda client, _: client.view(RscoinScheme, "rscoin", money))
     if query.as_json:
-        emit_statement("money.rscoin.show", answer)
+        emit_response("money.rscoin.show", answer)
         return
     scheme = answer.statement
     if not scheme.mintettes:
-        say(f"the notes ended in period {scheme.period}")
+        echo(f"the notes ended in period {scheme.period}")
         return
     seats = {each.key: (str(at // SHARD_SIZE), f"{each.host}:{each.port}") for at, each in enumerate(scheme.mintettes)}
     columns: tuple[Column[Any], ...] = (
@@ -145,9 +145,9 @@ def show(asset: _Asset, query: PublicQuery) -> None:
     print_list(scheme.named, *columns)
     total, reserve = (amount_text(each, scheme.decimals) for each in (scheme.total, scheme.reserve))
     waiting = counted(scheme.entries - scheme.included, "issue or redemption", "issues or redemptions")
-    say(f"period {scheme.period} began with {total} in notes; after {waiting} the reserve is {reserve}")
+    echo(f"period {scheme.period} began with {total} in notes; after {waiting} the reserve is {reserve}")
     if scheme.ends_ms:
-        say(_notice(scheme.ends_ms))
+        echo(_notice(scheme.ends_ms))
 
 
 @command
@@ -176,7 +176,7 @@ def balance(who: _Who, asset: _Asset, folder: _Folder = None, key: _Key = None, 
     shown = {name: value for name, value in values.items() if name != "ends_ms"}
     lines = [f"{name:<11} {value:{',f' if isinstance(value, Decimal) else ''}}" for name, value in shown.items()]
     if values["ends_ms"]:
-        say(_notice(values["ends_ms"]))
+        echo(_notice(values["ends_ms"]))
     _report("balance", values, "\n".join(lines), common.as_json)
 
 

@@ -13,7 +13,7 @@ import typer
 
 from p2pledger.cli.marks import stale_field
 from p2pledger.cli.options import CsvOption
-from p2pledger.cli.output import command, one_format, print_csv, say, table
+from p2pledger.cli.output import command, echo, one_format, print_csv, table
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
 from p2pledger.primitives.decimals import EXACT
@@ -78,7 +78,7 @@ def statement(
                 else:
                     labels = await fetch_labels(client, found.identifiers())
                     (_print_json if query.as_json else _print)(found, called, labels)
-                _say(who, found)
+                _print_summary(who, found)
                 return not found.unreconciled_balances
 
     if not trio.run(run):
@@ -93,21 +93,21 @@ def _called(names: Names, found: AccountStatement) -> dict[bytes, str]:
     return {account: name for name, account in load_parties(names, accounts).items()}
 
 
-def _say(who: str, found: AccountStatement) -> None:
+def _print_summary(who: str, found: AccountStatement) -> None:
     for span in found.spans:
         opening, closing = span.opening, span.closing
         by = f", by calendar {opening.calendar}" if opening.calendar else ""
         registers = ", ".join(sorted(register.rstrip(b"\0").decode() for register in span.registers))
         of = f" in {registers}" if len(found.spans) > 1 else ""
-        say(
+        echo(
             f"{who}{of}: after the block of height {opening.height}, {time_text(opening.time_ms)}, up to that of "
             f"height {closing.height}, {time_text(closing.time_ms)}{by}"
         )
     if count := found.count_unexplained():
         why = "an earlier release indexed them, and their blocks are pruned or not migrated yet"
-        say(f"no business cause for {count:,} of the lines: {why}")
+        echo(f"no business cause for {count:,} of the lines: {why}")
     for fault in found.unreconciled_balances:
-        say(
+        echo(
             f"DOES NOT ADD UP: {fault.bucket} {fault.asset}: {fault.opening:,f} and movements of {fault.moved:+,f} are "
             f"not {fault.closing:,f}, which the ledger says"
         )
@@ -225,11 +225,11 @@ def _print_json(found: AccountStatement, called: dict[bytes, str], labels: dict[
 
     def plain(item: Any, **more: object) -> str:
         values = {name: getattr(item, name) for name in item.__dataclass_fields__}
-        told = {**values, **more}
+        document = {**values, **more}
         return json.dumps(
             {
                 name: value.hex() if isinstance(value, bytes) else f"{value:f}" if isinstance(value, Decimal) else value
-                for name, value in told.items()
+                for name, value in document.items()
             },
             ensure_ascii=False,
         )

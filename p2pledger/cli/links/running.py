@@ -9,7 +9,7 @@ import typer
 
 from p2pledger.cli.links.shared import DEFAULT_LINKED, DirectoriesOption, pairs_of
 from p2pledger.cli.options import DevSeedOption, JsonOption, MetricsOption, ReadyFdOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, echo, emit, table
 
 _FolderOption = Annotated[Path, typer.Option("--directory", "-d", help="The directory of both networks.")]
 
@@ -97,7 +97,7 @@ def _show(directory: Path, as_json: bool) -> None:
         state = running_state(path)
         rows.append({"ledger": name, "nodes": len(state.nodes), "directory": str(path), "explorer": address_in(path)})
     if state.seed is not None:
-        say("DEV KEYS from a seed: anybody can compute them. Never use these networks for anything of value.")
+        echo("DEV KEYS from a seed: anybody can compute them. Never use these networks for anything of value.")
     if as_json:
         emit("p2pledger.link.up/1", {"ledgers": rows})
     else:
@@ -161,8 +161,8 @@ def relay(
             await nursery.start(relayer.run)
             done = relayer.done
             report_relayer(relayer, runner.probe)
-            say(f"Relaying between {' and '.join(linked.ledgers)}. Ctrl-C ends it.")
+            echo(f"Relaying between {' and '.join(linked.ledgers)}. Ctrl-C ends it.")
             runner.notify_started()
 
     runner.run(run, logging.INFO if verbose else logging.WARNING, "%(asctime)s %(message)s")
-    say(f"relayed {', '.join(f'{kind}: {count:,}' for kind, count in done.items()) or 'nothing'}")
+    echo(f"relayed {', '.join(f'{kind}: {count:,}' for kind, count in done.items()) or 'nothing'}")

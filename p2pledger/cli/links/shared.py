@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
-from p2pledger.cli.output import ExitCode, say
+from p2pledger.cli.output import ExitCode, echo
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def with_ledgers(
     from p2pledger.services.relay.linked import connect_linked
 
     def warn(name: str) -> None:
-        say(f"warning: no node of {name} answers, so that ledger is left out")
+        echo(f"warning: no node of {name} answers, so that ledger is left out")
         if skipped is not None:
             skipped.append(name)
 

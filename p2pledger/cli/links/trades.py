@@ -10,8 +10,8 @@ import typer
 
 from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, require_none_skipped, with_ledgers
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id, table
-from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
+from p2pledger.cli.output import command, echo, emit, list_command, print_list, short_id, table
+from p2pledger.cli.shared.draft_output import DraftOption, print_draft
 from p2pledger.cli.shared.risks import AcceptRiskOption
 from p2pledger.cli.shared.views import LookOption, plain_of, time_text
 
@@ -64,10 +64,10 @@ def write_terms(
     async def work(linked: LinkedLedgers) -> None:
         terms = await linked.terms(*legs, deadline=deadline, calendars=by_ledger)
         save_terms(terms, file)
-        _tell_terms(terms, await linked.text(terms), as_json)
+        _print_terms(terms, await linked.text(terms), as_json)
 
     with_ledgers(directories, work)
-    say(f"next, each deliverer: p2pledger link earmark {file} --by WHO")
+    echo(f"next, each deliverer: p2pledger link earmark {file} --by WHO")
 
 
 @command
@@ -76,10 +76,10 @@ def show(file: _Terms, directories: DirectoriesOption = None, as_json: JsonOptio
     from p2pledger.services.relay.terms import load_terms
 
     terms = load_terms(file)
-    _tell_terms(terms, with_ledgers(directories, lambda linked: linked.text(terms), needs_all=False), as_json)
+    _print_terms(terms, with_ledgers(directories, lambda linked: linked.text(terms), needs_all=False), as_json)
 
 
-def _tell_terms(terms: CrossTerms, text: str, as_json: bool) -> None:
+def _print_terms(terms: CrossTerms, text: str, as_json: bool) -> None:
     if as_json:
         emit("p2pledger.link.terms/1", {"trade": terms.id.hex(), **plain_of(terms), "text": text})
     else:
@@ -124,18 +124,18 @@ def earmark(
         if by and not (on in delivering if on else delivering):
             raise InvalidInput(f"{by} delivers nothing on {on or ' or '.join(linked.ledgers)}", code="usage")
         ledger = chosen(on, delivering)
-        say(await linked.text(terms))
+        echo(await linked.text(terms))
         if found := await obstacles(terms, linked.ledgers):
             raise InvalidInput("the trade cannot settle, so nothing was earmarked", why=found[0], code="bad_trade")
         if draft is not None:
             made = await linked.draft_earmark(terms, ledger, issue=issue)
             made.save(draft)
-            tell_draft(made, draft, as_json=as_json)
+            print_draft(made, draft, as_json=as_json)
             return
         (await linked.earmark(terms, ledger, issue=issue, timeout_s=timeout)).check()
-        say(f"earmarked on {ledger}")
+        echo(f"earmarked on {ledger}")
         found_status = await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms))
-        _tell(found_status, as_json, must_settle=wait)
+        _print_result(found_status, as_json, must_settle=wait)
 
     with upgrade_risks.accept_risk() if accept_risk else nullcontext():
         with_ledgers(directories, work)
@@ -176,8 +176,8 @@ def refuse(
         named = [each for each in await _ledgers_of(linked, terms, by, refusers_of) if each in undecided]
         ledger = on or (named or undecided)[0]
         (await linked.refuse(terms, ledger, by=by, timeout_s=timeout)).check()
-        say(f"refused on {ledger}")
-        _tell(await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms)), as_json)
+        echo(f"refused on {ledger}")
+        _print_result(await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms)), as_json)
 
     # A party needs its refusal most while its own ledger is down. Only waiting needs every ledger.
     with_ledgers(directories, work, needs_all=wait)
@@ -216,7 +216,7 @@ def finish(
 ) -> None:
     """Finish a trade yourself, where no relayer runs: relay until it ends. Exit code 1 unless it settles."""
     named = _named(trade)
-    _tell(
+    _print_result(
         with_ledgers(directories, lambda linked: linked.finish(named, by=by, timeout_s=timeout)),
         as_json,
         must_settle=True,
@@ -238,7 +238,7 @@ def status(
     async def work(linked: LinkedLedgers) -> TradeStatus:
         return await (linked.wait(named, timeout_s=timeout) if wait else linked.status(named))
 
-    _tell(with_ledgers(directories, work, reader, needs_all=wait), as_json, must_settle=wait)
+    _print_result(with_ledgers(directories, work, reader, needs_all=wait), as_json, must_settle=wait)
 
 
 def _named(trade: str) -> CrossTerms | str:
@@ -249,7 +249,7 @@ def _named(trade: str) -> CrossTerms | str:
     return trade if re.fullmatch("[0-9a-fA-F]{4,64}", trade) and not Path(trade).exists() else load_terms(trade)
 
 
-def _tell(found: TradeStatus, as_json: bool, *, must_settle: bool = False) -> None:
+def _print_result(found: TradeStatus, as_json: bool, *, must_settle: bool = False) -> None:
     if as_json:
         emit("p2pledger.link.status/1", plain_of(found))
     else:
@@ -269,9 +269,9 @@ def _print_status(found: TradeStatus) -> None:
     if found.status in ("settled", "returned") and (
         unknown := [x.ledger for x in found.parts if x.status == "unknown"]
     ):
-        say(f"Not connected to {' and '.join(unknown)}, where an earmark may still wait for the proof.")
+        echo(f"Not connected to {' and '.join(unknown)}, where an earmark may still wait for the proof.")
     if found.status == "retired":
-        say("The records of its time have left the state. Your statements show whether it settled.")
+        echo("The records of its time have left the state. Your statements show whether it settled.")
 
 
 @list_command

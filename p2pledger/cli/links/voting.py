@@ -10,7 +10,7 @@ import typer
 
 from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pairs_of, require_none_skipped, with_ledgers
 from p2pledger.cli.options import JsonOption, SignerOption
-from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id
+from p2pledger.cli.output import command, echo, emit, list_command, print_list, short_id
 from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.views import plain_of, time_text
 from p2pledger.cli.shared.waiting import print_waits
@@ -108,8 +108,8 @@ def propose(
 
     with risk_scope(accept_risk):
         line = with_ledgers(directories, work)
-    _tell(line, as_json)
-    say(f"next, each voter: p2pledger link vote {line.number} FILE --by MEMBER")
+    _print_result(line, as_json)
+    echo(f"next, each voter: p2pledger link vote {line.number} FILE --by MEMBER")
 
 
 @command
@@ -131,16 +131,16 @@ def vote(
     """
     other = _described(file, genesis_hash)
     line = with_ledgers(directories, lambda linked: linked.vote_link(_own(linked, on, other), proposal, other, by=by))
-    _tell(line, as_json)
+    _print_result(line, as_json)
 
 
 def _described(file: Path, genesis_hash: str | None) -> Description:
     from p2pledger.services.relay.descriptions import Description
 
     other = Description.load(file, genesis_hash)
-    say(other.text())
+    echo(other.text())
     if genesis_hash is None:
-        say("Anybody can write such a file: confirm the genesis hash with that network's members.")
+        echo("Anybody can write such a file: confirm the genesis hash with that network's members.")
     return other
 
 
@@ -153,7 +153,7 @@ def _own(linked: LinkedLedgers, on: str, other: Description) -> str:
     return chosen(on, others)
 
 
-def _tell(line: ProposalLine, as_json: bool) -> None:
+def _print_result(line: ProposalLine, as_json: bool) -> None:
     from p2pledger.cli.governance.proposal_text import standing_text
 
     if as_json:
@@ -169,13 +169,13 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
     from p2pledger.services.relay.link_checks import LinkChecks
     from p2pledger.services.relay.views import hash_of
 
-    troubles: list[str] = []
+    faults: list[str] = []
     missing: list[str] = []
 
     async def work(linked: LinkedLedgers) -> list[tuple[str, LedgerLinkLine]]:
         checks = LinkChecks(linked.ledgers)
         found = [(on, line) for on in linked.ledgers for line in await linked.links(on)]
-        troubles.extend([await checks.trouble(on, line.ledger) for on, line in found])
+        faults.extend([await checks.trouble(on, line.ledger) for on, line in found])
         hashes = {on: hash_of(ledger.client) for on, ledger in linked.ledgers.items()}
         statuses = {(on, line.ledger): line.status for on, line in found}
         for on, other in permutations(hashes, 2):
@@ -187,8 +187,7 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
     lines = with_ledgers(directories, work, needs_all=False, skipped=skipped)
     if as_json:
         values: list[dict[str, Any]] = [
-            {"on": on, **plain_of(line), "trouble": trouble}
-            for (on, line), trouble in zip(lines, troubles, strict=True)
+            {"on": on, **plain_of(line), "trouble": fault} for (on, line), fault in zip(lines, faults, strict=True)
         ]
         emit("p2pledger.link.list/1", {"lines": values, "missing": missing})
     else:
@@ -204,11 +203,11 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
             (">most", lambda each: each[1].max_open),
             ("caps", lambda each: _caps_text(each[1])),
         )
-        for (_, line), trouble in zip(lines, troubles, strict=True):
-            if trouble and line.status != "closed":
-                say(f"warning: {trouble}")
-        for trouble in missing:
-            say(f"warning: {trouble}")
+        for (_, line), fault in zip(lines, faults, strict=True):
+            if fault and line.status != "closed":
+                echo(f"warning: {fault}")
+        for fault in missing:
+            echo(f"warning: {fault}")
     require_none_skipped(skipped)
 
 

@@ -10,7 +10,7 @@ import typer
 from p2pledger.cli.measurement.bench_options import benchmark_command
 from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import emit, say
+from p2pledger.cli.output import echo, emit
 from p2pledger.cli.shared.fitting import wrap
 from p2pledger.primitives.errors import InvalidInput
 
@@ -56,7 +56,7 @@ def attacks(
         if not behaviours or behaviour in behaviours:
             below, above = (attack(engine, behaviour, seeds, is_above=is_above) for is_above in (False, True))
             pairs.append((below, above))
-            say(wrap(f"{engine}, {behaviour}: {_results(below)}; {_results(above)}"))
+            echo(wrap(f"{engine}, {behaviour}: {_results(below)}; {_results(above)}"))
     found = [each for pair in pairs for each in pair]
     if as_json:
         emit("p2pledger.sim.attacks/1", {"seed": seed, "runs": runs, "attacks": [asdict(each) for each in found]})
@@ -66,7 +66,7 @@ def attacks(
     for each in found:
         for violation in each.violations:
             case = f"{each.engine}, {each.behaviour}, {each.byzantine} of {each.validators}, seed {violation.seed}"
-            say(wrap(f"VIOLATION {violation.checker} ({case}): {violation.detail}"))
+            echo(wrap(f"VIOLATION {violation.checker} ({case}): {violation.detail}"))
     if any(each.violations for each in found):
         raise SystemExit(1)
 

@@ -27,15 +27,15 @@ from p2pledger.cli.measurement.bench_options import (
     folder_of,
     keeping,
     measure_into,
+    print_results,
     read_network,
     read_plan,
     show,
-    tell,
     workload_or_application,
 )
 from p2pledger.cli.measurement.tables import listing, table
 from p2pledger.cli.options import ApplicationOption, JsonOption
-from p2pledger.cli.output import emit, say
+from p2pledger.cli.output import echo, emit
 from p2pledger.cli.shared.fitting import wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
@@ -104,11 +104,11 @@ def bench_core(
     require_memory("--accounts", accounts * 100)
     require_memory("--scale", scale * 2e7)
     environment = describe()
-    say(wrap(f"{environment.cpu}; {environment.core}; {environment.compiler or 'not compiled'}"))
+    echo(wrap(f"{environment.cpu}; {environment.core}; {environment.compiler or 'not compiled'}"))
     with keeping(_core_table) as figures:
         for figure in measure(Amounts(rounds, accounts, scale), only, level or ()):
             figures.append(figure)
-            say(wrap(f"  {figure.what} at {figure.level}: {figure.ours.median_ns:,.1f} ns a {figure.item}"))
+            echo(wrap(f"  {figure.what} at {figure.level}: {figure.ours.median_ns:,.1f} ns a {figure.item}"))
     if as_json:
         emit(
             "p2pledger.bench.core/1",
@@ -208,7 +208,7 @@ def bench_day(
 
     counts, most = members or (16, 100), limit or sys.maxsize
     with keeping(_days_text) as days:
-        for day in measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, say=say):
+        for day in measure(trades, counts, every_minutes=cycle_minutes, limit=most, seed=seed, echo=echo):
             days.append(day)
             if not as_json:
                 print(_days_text([day]), flush=True)
@@ -283,7 +283,7 @@ def bench_coupon(
             has_index=has_index, overrides=plan.parameters | read_overrides(set_options),
         )  # fmt: skip
         with keeping(runs_table) as runs, link_file(plan.links) as links:
-            trio.run(partial(run, network=links, keep=runs.append), holders, chosen, say)
+            trio.run(partial(run, network=links, keep=runs.append), holders, chosen, echo)
         print_runs(runs, as_json)
     else:
         phases = measure(holders, chosen, has_index=has_index) if chosen else coupon.measure(holders, transfers)
@@ -346,7 +346,7 @@ def bench_programs(
     else:
         print(_programs_table(found))
     if found[0].median_ms >= HALF_VIEW_MS:
-        say(f"The slowest block takes half a view ({HALF_VIEW_MS} ms) or longer on this machine.")
+        echo(f"The slowest block takes half a view ({HALF_VIEW_MS} ms) or longer on this machine.")
         raise SystemExit(1)
 
 
@@ -726,7 +726,7 @@ def bench_all(
         "storage": partial(storage.measure_storage, storage.Settings(runs, stored)),
         "capacity": partial(capacity.measure_capacity, Settings(DEFAULT_SIZES, 1_500.0, True, distant)),
     }
-    correct = [tell(measure_into(top / name, measure), as_json=False) for name, measure in benchmarks.items()]
+    correct = [print_results(measure_into(top / name, measure), as_json=False) for name, measure in benchmarks.items()]
     if not all(correct):
         raise SystemExit(1)
 
@@ -782,7 +782,7 @@ def bench_surge(
     local = read_plan(start, network, 4)
     with keeping(_surge_table) as phases, link_file(local.links) as links:
         measure_local = partial(measure, overrides=local.parameters, network=links, keep=phases.extend)
-        surge = trio.run(measure_local, block_bytes, seconds, say)
+        surge = trio.run(measure_local, block_bytes, seconds, echo)
     if as_json:
         emit("p2pledger.bench.surge/1", asdict(surge))
     else:
@@ -836,7 +836,7 @@ def bench_confidential(
     local = read_plan(start, network, validators)
     with keeping("\n".join) as lines, link_file(local.links) as links:
         measure_local = partial(measure, overrides=local.parameters, network=links, keep=lines.append)
-        run = trio.run(measure_local, rate, seconds, local.validators, proofs, say)
+        run = trio.run(measure_local, rate, seconds, local.validators, proofs, echo)
     if as_json:
         emit("p2pledger.bench.confidential/1", asdict(run))
     else:
@@ -895,7 +895,7 @@ def bench_links(
         return _links_text(reports[-1])
 
     with keeping(latest_text) as reports:
-        report = trio.run(partial(links.measure, topology, samples=samples, tell=say, keep=reports.append))
+        report = trio.run(partial(links.measure, topology, samples=samples, notify=echo, keep=reports.append))
         beside = links.kernel_figures() if kernel else ()
     if as_json:
         emit(

@@ -22,7 +22,7 @@ from p2pledger.cli.measurement.bench_options import (
     show,
 )
 from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
-from p2pledger.cli.output import ExitCode, say
+from p2pledger.cli.output import ExitCode, echo
 from p2pledger.primitives.errors import InvalidInput
 
 
@@ -109,13 +109,13 @@ def load(
             f"--generator cannot be {generator!r}", hint="Write 2/4 for the second of four generators", code="usage"
         )
     number, count = map(int, part.groups())
-    start_ms, ask = None if start in ("", "-") else _read_start_ms(start), _ask_start_ms if start == "-" else None
+    start_ms, ask = None if start in ("", "-") else _read_start_ms(start), _request_start_ms if start == "-" else None
     target = Target(directory, tuple(nodes or ()), number, count, start_ms, every, ask)
     ways = arrivals or [f"fixed:{rate.strip()}" for rate in rates.split(",")]
     plan = Plan(workload, ways[0], seconds, warmup, limit, seed=seed, tries_again=retries)
     folder = folder_of("load" if count == 1 else f"load-{number}of{count}", out)
     settings = Settings(tuple(ways), runs, plan)
-    results = measure_into(folder, lambda path, watched: trio.run(measure_load, settings, target, path, watched, say))
+    results = measure_into(folder, lambda path, watched: trio.run(measure_load, settings, target, path, watched, echo))
     show(results, as_json)
 
 
@@ -137,14 +137,14 @@ def merge(
     results = merging.merge(folders, folder_of("merged", out))
     missing = results.summary["missing_generators"]
     if missing:
-        say(f"missing generators: {', '.join(map(str, missing))}")
+        echo(f"missing generators: {', '.join(map(str, missing))}")
     show(results, as_json)
     if missing:
         raise SystemExit(ExitCode.FAILED)
 
 
-def _ask_start_ms() -> int:
-    say("ready: enter the start")
+def _request_start_ms() -> int:
+    echo("ready: enter the start")
     # Unbuffered: a thread that holds the lock of a buffer would abort the interpreter after an interrupt.
     with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as lines:
         return _read_start_ms(lines.readline(100).decode(errors="replace").strip())

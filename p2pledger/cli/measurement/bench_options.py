@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Self, TypeVar
 import typer
 
 from p2pledger.cli.measurement.tables import rows_text, table_width
-from p2pledger.cli.output import command, counted, root_cause, say
+from p2pledger.cli.output import command, counted, echo, root_cause
 from p2pledger.cli.shared.fitting import wrap
 from p2pledger.engine.interruption import discard_stalled_output, interrupt_on_sigterm
 from p2pledger.primitives.errors import InvalidInput
@@ -115,9 +115,9 @@ def read_plan(
         raise InvalidInput(f"--from cannot be used with --engine {engine}", why="it copies simplex only", code="usage")
     plan = plan_network(start, "" if network is None else read_network(network), validators)
     if plan.origin:
-        say(wrap(f"starting from {plan.origin}, with {counted(plan.validators, 'validator')}"))
+        echo(wrap(f"starting from {plan.origin}, with {counted(plan.validators, 'validator')}"))
     if not can_vote and (omitted := plan.parameters.keys() & VOTE_ONLY_PARAMETERS):
-        say(wrap(f"warning: this benchmark does not copy {', '.join(sorted(omitted))}"))
+        echo(wrap(f"warning: this benchmark does not copy {', '.join(sorted(omitted))}"))
         return replace(plan, parameters={name: value for name, value in plan.parameters.items() if name not in omitted})
     return plan
 
@@ -127,7 +127,7 @@ def warn_if_busy() -> str:
     from p2pledger.lab.bench.machine import busy_warning
 
     if warning := busy_warning():
-        say(wrap(f"warning: {warning}"))
+        echo(wrap(f"warning: {warning}"))
     return warning
 
 
@@ -155,9 +155,9 @@ def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> R
         if isinstance(root_cause(error), KeyboardInterrupt):
             with suppress(InvalidInput):  # The folder may not exist yet.
                 if (results := Results.open(folder)).rows:
-                    say(f"{_PARTIAL}\n{rows_text(results.rows, results.kind)}")
+                    echo(f"{_PARTIAL}\n{rows_text(results.rows, results.kind)}")
                 if results.rows or any(results.runs()):
-                    say(f"the runs so far are in {folder}")
+                    echo(f"the runs so far are in {folder}")
                     write_report(with_warning(results))
                 else:
                     results.discard_if_empty()
@@ -174,7 +174,7 @@ def keeping(format_items: Callable[[Sequence[_Item]], str]) -> Iterator[list[_It
         yield items
     except BaseException as error:
         if items and isinstance(root_cause(error), KeyboardInterrupt):
-            say(f"{_PARTIAL}\n{format_items(items)}")
+            echo(f"{_PARTIAL}\n{format_items(items)}")
         raise
 
 
@@ -211,11 +211,11 @@ class Watched:
         if self._bar is not None:
             self._bar.stop()
 
-    def say(self, sentence: str) -> None:
+    def echo(self, sentence: str) -> None:
         if self.warning is None:
             self.warning = warn_if_busy()
         if self._bar is None:
-            say(sentence)
+            echo(sentence)
         else:
             self._bar.update(self._task, description=sentence, total=None, completed=0, done="")
 
@@ -227,12 +227,12 @@ class Watched:
 
 
 def show(results: Results, as_json: bool) -> None:
-    """Print finished results as ``tell`` does, and exit with code 1 if a run was not correct."""
-    if not tell(results, as_json):
+    """Print finished results as ``print_results`` does, and exit with code 1 if a run was not correct."""
+    if not print_results(results, as_json):
         raise SystemExit(1)
 
 
-def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
+def print_results(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     """Print finished results and write their report page. With --json the last line is one object.
 
     Return whether all runs were correct.
@@ -244,9 +244,9 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     if results.kind == "capacity":  # Its rows have verdicts on block sizes, and some runs have no row.
         faults = dict.fromkeys(fault for run in results.runs() for fault in run.get("faults", ()))
         for fault in faults:
-            say(wrap(f"a run was not correct: {fault}"))
+            echo(wrap(f"a run was not correct: {fault}"))
         is_correct = not faults
-    say(wrap(f"results in {results.folder}, page {path}"))
+    echo(wrap(f"results in {results.folder}, page {path}"))
     if as_json:
         machine = {name: getattr(results.machine, name) for name in results.machine.__dataclass_fields__}
         schema = f"p2pledger.bench.{results.kind}/1"
@@ -258,7 +258,7 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     if results.rows:
         print(rows_text(results.rows, results.kind))
     if any(row.get("withheld") for row in results.rows):
-        say(wrap("The generator sent some orders late. Use an idle machine, a longer run, or a lower rate."))
+        echo(wrap("The generator sent some orders late. Use an idle machine, a longer run, or a lower rate."))
     summary = dict(results.summary) if with_summary else {}
     summary.pop("missing_generators", None)  # The note names them.
     if all(line["outcome"] == "committed" for line in summary.get("outcomes", ())):

@@ -18,20 +18,20 @@ from p2pledger.cli.measurement.bench_options import (
     benchmark_command,
     folder_of,
     measure_into,
+    print_results,
     read_network,
     read_plan,
-    tell,
     workload_or_application,
 )
 from p2pledger.cli.options import ApplicationOption, JsonOption
-from p2pledger.cli.output import ExitCode, say
+from p2pledger.cli.output import ExitCode, echo
 from p2pledger.cli.shared.fitting import terminal_width, wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.results import Results
-    from p2pledger.lab.bench.size.question import Question
+    from p2pledger.lab.bench.size.goal import Goal
 
 _VALIDATORS_PER_CORE: Final = 4
 """With more, a measurement shows mostly how the validators wait for each other's cores."""
@@ -98,16 +98,16 @@ def size(
     from p2pledger.lab.bench.size.run import size_network
 
     workload = workload_or_application(workload, application)
-    question = _read_network(start, network, regions, validators)
+    goal = _read_network(start, network, regions, validators)
     if predict is None:
-        predict = question.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())
-    question = replace(question, rate=rate, objective_ms=objective, workload=workload, budget_s=budget)
+        predict = goal.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())
+    goal = replace(goal, rate=rate, objective_ms=objective, workload=workload, budget_s=budget)
     source = context.get_parameter_source("hold")
-    question = replace(question, hold_s=hold, may_shorten_hold=source is not None and source.name == "DEFAULT")
-    question = replace(question, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
+    goal = replace(goal, hold_s=hold, may_shorten_hold=source is not None and source.name == "DEFAULT")
+    goal = replace(goal, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
     given = {"--regions": regions, "--network": network, "--from": start}
-    question = replace(question, network_options={name: str(value) for name, value in given.items() if value})
-    measure = partial(size_network, question, on_finding=lambda text: say(wrap(text)))
+    goal = replace(goal, network_options={name: str(value) for name, value in given.items() if value})
+    measure = partial(size_network, goal, on_finding=lambda text: echo(wrap(text)))
     show_answer(measure_into(folder_of("size", out), measure), as_json)
 
 
@@ -118,7 +118,7 @@ def show_answer(results: Results, as_json: bool) -> None:
 
     summary = results.summary
     if as_json:
-        tell(results, as_json)
+        print_results(results, as_json)
     else:
         findings = (f"{topic}. {text}" for topic, text in summary["findings"].items())
         print(wrap("\n\n".join((summary["verdict"], f"{results.note}.", *findings))))
@@ -131,7 +131,7 @@ def show_answer(results: Results, as_json: bool) -> None:
         raise SystemExit(ExitCode.FAILED)
 
 
-def _read_network(start: Path | None, network: Path | None, regions: str | None, validators: int | None) -> Question:
+def _read_network(start: Path | None, network: Path | None, regions: str | None, validators: int | None) -> Goal:
     """Return a question about the network that the options describe."""
     from p2pledger.client.access.consortium import MAX_VALIDATORS, validator_names
     from p2pledger.client.access.directory import is_institution
@@ -139,12 +139,12 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
     from p2pledger.engine.network.topology import Topology
     from p2pledger.lab.bench.predict.placement import in_regions
     from p2pledger.lab.bench.size import links
-    from p2pledger.lab.bench.size.question import Question
+    from p2pledger.lab.bench.size.goal import Goal
 
     if network is not None and regions is not None:
         raise InvalidInput("--regions and --network exclude each other", code="usage")
-    question = Question(validators=validators or 4)
-    topology, words = Topology(), question.links
+    goal = Goal(validators=validators or 4)
+    topology, words = Topology(), goal.links
     if regions is not None:
         topology = in_regions([name.strip() for name in regions.split(",")])
         if len(topology.regions) <= regions.count(","):
@@ -153,10 +153,10 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
     elif network is not None:
         topology, words = Topology.parse(read_network(network)), f"on the links of {network}"
     if start is None:
-        topology.check_names(validator_names(min(question.validators, MAX_VALIDATORS)))
+        topology.check_names(validator_names(min(goal.validators, MAX_VALIDATORS)))
         # Only a manifest of a whole, smaller network is scaled up.
         if set(topology.nodes) != set(validator_names(max(4, len(topology.nodes)))):
-            topology = links.with_all_nodes(topology, question.validators)
+            topology = links.with_all_nodes(topology, goal.validators)
     else:
         plan = read_plan(start, network, None, can_vote=True)
         names, count = links.in_local_order(plan.names), validators or plan.validators
@@ -169,13 +169,13 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
             words = f"at the network's own round trips (up to {max(trips_us.values()) / 1000:,.0f} ms"
             estimated = len(topology.overrides) - len(trips_us)
             words += f"; {estimated} of {len(topology.overrides)} are estimated)" if estimated else ")"
-            say(wrap(f"sizing {words}. Busy nodes report longer ones; --network replaces them"))
+            echo(wrap(f"sizing {words}. Busy nodes report longer ones; --network replaces them"))
         elif start.is_dir() and len(names) > 1 and not links.has_latency(topology):
-            say(wrap(f"warning: no node in {start} reports round trips, so the links get no latency; see --network"))
+            echo(wrap(f"warning: no node in {start} reports round trips, so the links get no latency; see --network"))
         proposer = Institution.load(start).card.name if is_institution(start) else names[0]
         options = ("--by", proposer, *(("--directory", str(start)) if start.is_dir() else ()))
         heavy = tuple(name for name in names if 3 * plan.weights[name] >= sum(plan.weights.values()))
-        question = Question(
+        goal = Goal(
             validators=count,
             start=plan.parameters,
             origin=plan.origin,
@@ -184,5 +184,5 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
             proposal_options=options if proposer in names else ("--by", names[0]),  # Only a validator may propose.
         )
     if regions is not None:
-        words = f"in {', '.join(region.name for region in topology.regions[: question.validators])}"
-    return replace(question, network="" if topology == Topology() else topology.to_manifest(), links=words)
+        words = f"in {', '.join(region.name for region in topology.regions[: goal.validators])}"
+    return replace(goal, network="" if topology == Topology() else topology.to_manifest(), links=words)

@@ -12,7 +12,7 @@ import typer
 from p2pledger.cli.measurement.bench_options import ResultsArgument
 from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.lab.bench.significance import DRIFT
 
 if TYPE_CHECKING:
@@ -53,9 +53,9 @@ def bench_compare(
         titles = "row", "figure", "before", "after", "change", "verdict"
         print(f"\n{table(titles, map(_cells, lines), right=titles[2:5])}")
     if not is_comparable:
-        say("No latency and no throughput could be compared, so the comparison fails.")
+        echo("No latency and no throughput could be compared, so the comparison fails.")
         if needed := max(line.runs_needed for line in lines):
-            say(f"  next:  measure both again with --runs {needed}")
+            echo(f"  next:  measure both again with --runs {needed}")
     if worse or not is_comparable:
         raise SystemExit(1)
 

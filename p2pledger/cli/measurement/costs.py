@@ -11,7 +11,7 @@ import typer
 from p2pledger.cli.measurement.bench_options import FromOption, NetworkOption, benchmark_command, keeping, read_plan
 from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import ExitCode, emit, say
+from p2pledger.cli.output import ExitCode, echo, emit
 from p2pledger.cli.shared.fitting import wrap
 from p2pledger.primitives.errors import InvalidInput
 
@@ -56,7 +56,7 @@ def costs(
     local = read_plan(start, network, validators)
     if not 4 <= local.validators <= 16:
         raise InvalidInput("the consortium needs 4 to 16 validators", hint="Add --validators 4", code="usage")
-    run = partial(compare, trades, seed=seed, validators=local.validators, rate_per_s=rate, say=say)
+    run = partial(compare, trades, seed=seed, validators=local.validators, rate_per_s=rate, echo=echo)
     with keeping(_registrar_table) as figures, link_file(local.links) as links:
         found = trio.run(partial(run, overrides=local.parameters, network=links, keep=figures.extend))
     problems = found.problems
@@ -81,7 +81,7 @@ def costs(
         for title, lines in (("Method", METHOD), ("Assumptions of the T+1 model", ASSUMPTIONS)):
             print(f"\n{title}:", *(wrap(f"- {line}") for line in lines), sep="\n")
     for problem in problems:
-        say(wrap(problem))
+        echo(wrap(problem))
     if problems:
         raise SystemExit(ExitCode.FAILED)
 

@@ -108,8 +108,13 @@ def predict(
             keep=reports.append,
         )
     if as_json:
-        asked = {"rate": rate, "objective_ms": objective, "network": topology.to_manifest(), "parameters": overrides}
-        emit("p2pledger.sim.predict/1", asked | asdict(report))
+        requested = {
+            "rate": rate,
+            "objective_ms": objective,
+            "network": topology.to_manifest(),
+            "parameters": overrides,
+        }
+        emit("p2pledger.sim.predict/1", requested | asdict(report))
     else:
         print(report_text(report, rate, objective))
     if any(row.measured_p50_ms is None for row in report.cluster_checks):

@@ -17,7 +17,7 @@ from p2pledger.cli.measurement.bench_options import (
 from p2pledger.cli.measurement.predict import predict
 from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import ApplicationOption, JsonOption
-from p2pledger.cli.output import ExitCode, counted, emit, say
+from p2pledger.cli.output import ExitCode, counted, echo, emit
 from p2pledger.cli.shared.fitting import wrap
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ def run(
             )
             outcomes.append(outcome)
             for line in _lines(outcome):
-                say(wrap(line))
+                echo(wrap(line))
     violations = [violation for outcome in outcomes for violation in outcome.violations]
     if as_json:
         emit(
@@ -212,7 +212,7 @@ def model(
         f"4 validators, {faulty} faulty; views 1 to {views}, led by validator v mod 4; blocks in a view: 1 of an "
         "honest leader, 2 of a faulty one, each on any parent that it may have; votes late or lost at will"
     )
-    say(wrap(bounds))
+    echo(wrap(bounds))
     began_s = time.monotonic()
     surveys: list[Survey] = []
     for culprits in choices(4, faulty):
@@ -227,7 +227,7 @@ def model(
         surveys.append(found)
         names = ", ".join(f"node-{node}" for node in culprits) or "nobody"
         broken = ", ".join(f"{finding.property} after {finding.votes}" for finding in found.findings)
-        say(
+        echo(
             wrap(
                 f"faulty {names}: {found.states:,} states, {found.moves:,} moves, up to {found.depth} honest votes, "
                 + (f"broken: {broken}" if broken else "nothing broken")
@@ -335,12 +335,12 @@ def campaign(
 
     def failed(violation: Violation) -> None:
         replay = f"p2pledger bench sim run --seed {violation.seed} {again} --trace FILE"
-        say(f"seed {violation.seed} {violation.checker}: {violation.detail}; see it again: {replay}")
+        echo(f"seed {violation.seed} {violation.checker}: {violation.detail}; see it again: {replay}")
 
-    report = live_through(wanted, orders, jobs=jobs, failed=failed, moved=_tell)
+    report = live_through(wanted, orders, jobs=jobs, failed=failed, moved=_print_progress)
     progress, hours = report.progress, report.simulated_s / 3_600
     if report.interrupted:
-        say(f"interrupted after {progress.done:,} of {counted(progress.total, 'seed')}; the results are partial")
+        echo(f"interrupted after {progress.done:,} of {counted(progress.total, 'seed')}; the results are partial")
     if as_json:
         emit(
             "p2pledger.campaign/1",
@@ -364,7 +364,7 @@ def campaign(
         raise SystemExit(1)
 
 
-def _tell(progress: Progress) -> None:
+def _print_progress(progress: Progress) -> None:
     """Show progress: on a terminal in one updated line, elsewhere in a new line every ten seconds."""
     minutes, seconds = divmod(round(progress.remaining_s), 60)
     line = (
@@ -374,7 +374,7 @@ def _tell(progress: Progress) -> None:
     if sys.stderr.isatty():
         print(f"\r\x1b[K{line}", end="\n" if progress.done == progress.total else "", file=sys.stderr, flush=True)
     elif progress.done == progress.total or progress.elapsed_s % 10 < 0.5:
-        say(line)
+        echo(line)
 
 
 @app.command()
@@ -453,14 +453,14 @@ def engines(
     for engine in ENGINES:
         found = run_engine(engine, seed, trades)
         runs.append(found)
-        say(
+        echo(
             wrap(
                 f"{engine + ':':<8} {found.settled:,} of {counted(trades, 'trade')} settled at height "
                 f"{found.final_height:,}, {found.simulated_s:,.1f} simulated seconds in {found.seconds:,.1f} s"
             )
         )
         for violation in found.violations:
-            say(wrap(f"  VIOLATION {violation.checker}: {violation.detail}"))
+            echo(wrap(f"  VIOLATION {violation.checker}: {violation.detail}"))
     roots = {found.engine: found.root for found in runs}
     holdings_equal = all(found.holdings == expected for found in runs)
     roots_equal = len(set(roots.values())) == 1 and "" not in roots.values()

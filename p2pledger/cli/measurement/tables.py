@@ -50,9 +50,9 @@ def listing(lines: Iterable[output.Line], *columns: output.Column[output.Line]) 
 
 def rows_text(rows: Sequence[Mapping[str, Any]], kind: str = "") -> str:
     """Format the main columns of a result of this kind, or all columns of other rows."""
-    from p2pledger.lab.bench.headings import TEXTS, cell_text, heading, telling_columns
+    from p2pledger.lab.bench.headings import TEXTS, cell_text, heading, informative_columns
 
-    shown, notes = telling_columns(rows), list[str]()
+    shown, notes = informative_columns(rows), list[str]()
     if kind in _MAIN_COLUMNS:
         shown = [name for name in _MAIN_COLUMNS[kind] if name in shown]
         notes = [fitting.wrap(note, table_width()) for note in _notes(rows, shown[0])]

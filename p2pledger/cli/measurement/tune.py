@@ -17,9 +17,9 @@ from p2pledger.cli.measurement.bench_options import (
     benchmark_command,
     folder_of,
     measure_into,
+    print_results,
     read_network,
     read_plan,
-    tell,
 )
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import ExitCode
@@ -72,7 +72,7 @@ def tune(
     else:
         settings = tuning.from_network(start, rate, objective, **options)
     results = measure_into(folder_of("tune", out), partial(tuning.tune, settings))
-    is_correct = tell(results, as_json, with_summary=False)
+    is_correct = print_results(results, as_json, with_summary=False)
     summary = results.summary
     if not as_json:
         print(f"\n{wrap(summary['findings'])}\n")

@@ -17,7 +17,7 @@ from p2pledger.cli.measurement.bench_options import (
 )
 from p2pledger.cli.measurement.tables import listing
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import emit, say
+from p2pledger.cli.output import echo, emit
 from p2pledger.cli.shared.fitting import wrap
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ def speed(
     from p2pledger.lab.bench.two_ledgers.speed import MAX_RATIO, measure
 
     local = read_plan(start, network, validators)
-    run = partial(measure, validators=local.validators, overrides=local.parameters, seed=seed, tell=say)
+    run = partial(measure, validators=local.validators, overrides=local.parameters, seed=seed, report=echo)
     with keeping(_phases_table) as phases, link_file(local.links) as links:
         trio.run(partial(run, network=links, keep=phases.append), rate, seconds)
     if as_json:
@@ -60,7 +60,7 @@ def speed(
     else:
         print(_phases_table(phases))
     for finding in (finding for phase in phases for finding in phase.findings):
-        say(wrap(f"FINDING  {finding}"))
+        echo(wrap(f"FINDING  {finding}"))
     if any(phase.findings or phase.ratio > MAX_RATIO for phase in phases):
         raise SystemExit(1)
 
@@ -104,7 +104,7 @@ def faults(
     from p2pledger.lab.bench.two_ledgers.faults import VALIDATORS, run_faults
 
     local = read_plan(start, network, VALIDATORS)
-    run = partial(run_faults, trades, seed=seed, tell=say, overrides=local.parameters)
+    run = partial(run_faults, trades, seed=seed, report=echo, overrides=local.parameters)
     with keeping("\n".join) as lines, link_file(local.links) as links:
         report = trio.run(partial(run, network=links, keep=lines.append))
     if as_json:

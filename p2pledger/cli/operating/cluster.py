@@ -21,7 +21,7 @@ from p2pledger.cli.options import (
     ReadyFdOption,
     parse_units,
 )
-from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
+from p2pledger.cli.output import command, echo, emit, list_command, print_rows, wants_csv
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
@@ -150,7 +150,7 @@ def up(
     ):
         raise InvalidInput("; ".join(unused), hint="Leave it out, or choose another --engine", code="usage")
     if explorer is False and explorer_port:
-        say("warning: --explorer-port has no effect with --no-explorer")
+        echo("warning: --explorer-port has no effect with --no-explorer")
     if start:
         start_ms(start)
     plan = _Plan(
@@ -211,19 +211,19 @@ class _Plan:
         """Return the ``Cluster`` arguments for the participants and the application. Raises InvalidInput."""
         from p2pledger.engine.directory.applications import read_application
 
-        asked: dict[str, Any] = {
+        requested: dict[str, Any] = {
             "application": read_application(self.application) if self.application else None,
             "callers": self.callers,
             "members": self.members,
             "holdings": parse_units(self.holdings, "--holding"),
         }
         if not self.scenario:
-            return asked
+            return requested
         from p2pledger.lab.demo.play import operation_fields
         from p2pledger.lab.demo.scenario import find_scenario, read_scenario
 
         found = read_scenario(find_scenario(self.scenario), operation_fields())
-        return asked | {"brokers": found.brokers, "members": [*found.members, *self.members]}
+        return requested | {"brokers": found.brokers, "members": [*found.members, *self.members]}
 
 
 def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: int, as_json: bool) -> None:
@@ -277,9 +277,9 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     require_no_foreign_files(directory)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     arguments = ["cluster", "up", "--directory", str(directory.absolute())]
-    asked = {"validators": plan.validators, "seed": plan.seed, "profile": plan.profile, "engine": plan.engine}
+    requested = {"validators": plan.validators, "seed": plan.seed, "profile": plan.profile, "engine": plan.engine}
     for option, value in {
-        **asked,
+        **requested,
         "network": plan.network,
         "scenario": plan.scenario,
         "degree": plan.degree or None,
@@ -309,11 +309,11 @@ def _warn_of_rules(directory: Path) -> None:
     from p2pledger.cluster.rules import fetch_upgrade_notice
 
     if notice := trio.run(fetch_upgrade_notice, directory):
-        say(f"warning: {notice}")
+        echo(f"warning: {notice}")
 
 
 def _warn_of_dev_keys(seed: int) -> None:
-    say(f"DEV KEYS from seed {seed}: anybody can compute them. Never use this network for anything of value.")
+    echo(f"DEV KEYS from seed {seed}: anybody can compute them. Never use this network for anything of value.")
 
 
 def _show(
@@ -364,7 +364,7 @@ def _show(
     _warn(state, genesis, seats, health or {})
     for row in rows if not running else ():
         if row["failure"]:
-            say(f"{row['name']} {row['state']}: {row['failure']}")
+            echo(f"{row['name']} {row['state']}: {row['failure']}")
     if as_json:
         external = external_validators(seats, (bytes.fromhex(node.key) for node in state.nodes))
         emit(
@@ -402,13 +402,13 @@ def _show(
     cells = [[_word(row[title]) for title in titles] for row in rows]
     print_rows([">" * (3 <= at < 9) + title for at, title in enumerate(titles)], cells)
     who = f"run by process {state.supervisor.pid}" if running else "nobody runs it"
-    say(f"network {state.network}, {genesis.profile}, engine {genesis.engine}, in {directory}, {who}")
+    echo(f"network {state.network}, {genesis.profile}, engine {genesis.engine}, in {directory}, {who}")
     if explorer:
-        say(f"explorer: {explorer}")
+        echo(f"explorer: {explorer}")
     for fault in state.faults if running else ():
-        say(f"fault in force: {fault}")
+        echo(f"fault in force: {fault}")
     if running and state.ahead_ms:
-        say(f"the clocks of the nodes are {_offset(state.ahead_ms)}, at {now}")
+        echo(f"the clocks of the nodes are {_offset(state.ahead_ms)}, at {now}")
 
 
 def _offset(ahead_ms: int) -> str:
@@ -444,31 +444,31 @@ def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict
         return
     for node in state.nodes:
         if node.state == "failed":
-            say(f"warning: {node.name} failed: {node.failure or 'its log says why'}")
-            say(f"  next:  when that is repaired, p2pledger cluster restart {node.name}")
+            echo(f"warning: {node.name} failed: {node.failure or 'its log says why'}")
+            echo(f"  next:  when that is repaired, p2pledger cluster restart {node.name}")
         elif node.is_alive and node.votes is False and node.role == "validator":
-            say(
+            echo(
                 f"warning: {node.name} does not vote: its vote log (votes.db) was lost, so a new vote could "
                 "contradict an earlier one. It only observes until the validators give it a new key"
             )
         elif node.name in health and health[node.name][0] not in HEALTHY_STATES:
-            say(f"warning: {node.name} is not healthy: {health[node.name][1]}")
+            echo(f"warning: {node.name} is not healthy: {health[node.name][1]}")
     external = external_validators(seats, (bytes.fromhex(node.key) for node in state.nodes))
     if external:
-        say(f"validators that this cluster does not run: {', '.join(seat.name for seat in external)}")
-    hung = {name for name, (told, _) in health.items() if told == NO_ANSWER}
+        echo(f"validators that this cluster does not run: {', '.join(seat.name for seat in external)}")
+    hung = {name for name, (reported, _) in health.items() if reported == NO_ANSWER}
     keys = {node.key for node in state.nodes if node.is_alive and node.votes and node.name not in hung}
     voting = [seat.weight for seat in seats.members if seat.key.hex() in keys]
     validators, needed = len(seats) - len(external), weight_for_finality(genesis, seats)
     if len(voting) < validators and any(node.state == "running" for node in state.nodes):
         enough = sum(voting) >= needed
-        told = "a quorum, so the ledger goes on" if enough else "fewer than a quorum, so nothing becomes final"
+        reported = "a quorum, so the ledger goes on" if enough else "fewer than a quorum, so nothing becomes final"
         if genesis.engine in ("pow", "pos"):
-            told = "the ledger goes on" if enough else "no block is made"
+            reported = "the ledger goes on" if enough else "no block is made"
         elif not enough and sum(voting) + sum(seat.weight for seat in external) >= needed:
-            told = "a quorum needs the validators that this cluster does not run"
+            reported = "a quorum needs the validators that this cluster does not run"
         kind = "nodes" if validators == len(state.nodes) else "validators"
-        say(f"{len(voting)} of {validators} {kind} are ready and vote: {told}")
+        echo(f"{len(voting)} of {validators} {kind} are ready and vote: {reported}")
 
 
 @app.command()
@@ -493,7 +493,7 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     _warn_of_rules(directory)
     for node in state.orphaned_nodes:
         assert node.process is not None
-        say(f"left behind by an earlier run: {node.name}, process {node.process.pid}; end it with cluster down")
+        echo(f"left behind by an earlier run: {node.name}, process {node.process.pid}; end it with cluster down")
 
 
 @app.command()
@@ -557,7 +557,7 @@ def advance(
         )
     else:
         print(time_text(time_ms))
-        say(f"the clocks are {_offset(ahead_ms)}, and all tasks that fell due have run")
+        echo(f"the clocks are {_offset(ahead_ms)}, and all tasks that fell due have run")
 
 
 def ask(directory: Path, do: str, node: str, as_json: bool, **details: Any) -> None:
@@ -572,12 +572,12 @@ def ask(directory: Path, do: str, node: str, as_json: bool, **details: Any) -> N
 
     load_genesis(directory)
     timeout_s = 90.0 + details.get("timeout_s", 0.0)
-    note = trio.run(partial(request, directory, do, node, timeout_s=timeout_s, details=details, on_progress=say))
+    note = trio.run(partial(request, directory, do, node, timeout_s=timeout_s, details=details, on_progress=echo))
     state = running_state(directory)
     answering = replace(state, nodes=tuple(node for node in state.nodes if node.state == "running"))
     _show(state, directory, as_json, trio.run(fetch_node_heights, directory, answering))
     if note:
-        say(note)
+        echo(note)
 
 
 @app.command()
@@ -610,17 +610,17 @@ def down(
             ended = [name for name, process in processes if process.is_alive]
             trio.run(request, directory, "down")
             if state.faults:
-                say(f"these faults end with the cluster: {'; '.join(state.faults)}")
+                echo(f"these faults end with the cluster: {'; '.join(state.faults)}")
         else:
             for node in state.orphaned_nodes:
                 assert node.process is not None
-                say(f"ending {node.name}, process {node.process.pid}, left behind by an earlier run")
+                echo(f"ending {node.name}, process {node.process.pid}, left behind by an earlier run")
                 node.process.kill()
                 ended.append(node.name)
-        patience_s = time.monotonic() + 30
+        max_wait_s = time.monotonic() + 30
         waited = [("the cluster", state.supervisor), *processes]
         while alive := [name for name, process in waited if process.is_alive]:
-            if time.monotonic() > patience_s:
+            if time.monotonic() > max_wait_s:
                 raise P2PLedgerError(
                     f"{', '.join(alive)} did not end within 30 s", where=str(directory), code="timeout"
                 )
@@ -630,4 +630,4 @@ def down(
     if as_json:
         emit("p2pledger.cluster.down/1", {"directory": str(directory), "ended": ended, "purged": purge})
     else:
-        say(f"ended: {', '.join(ended) or 'nothing was running'}" + ("; directory deleted" if purge else ""))
+        echo(f"ended: {', '.join(ended) or 'nothing was running'}" + ("; directory deleted" if purge else ""))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from p2pledger.cli.options import JsonOption, ProfileEngineOption, ProfileOption
-from p2pledger.cli.output import command, say
+from p2pledger.cli.output import command, echo
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 if TYPE_CHECKING:
@@ -126,7 +126,7 @@ def demo(
     colour = typer.colors.GREEN if report.passed else typer.colors.RED
     for line in report.lines():
         if as_json:
-            say(line)
+            echo(line)
         elif line.startswith("VERDICT") and sys.stdout.isatty() and "NO_COLOR" not in os.environ:
             print(typer.style(line, fg=colour, bold=True))
         else:
@@ -164,7 +164,7 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
 
     trio.run(run)
     if not reports:
-        say("terminated")
+        echo("terminated")
         raise SystemExit(128 + heard[0])
     return reports[0]
 
@@ -207,7 +207,7 @@ def _play(
         async with playing as report:
             _report(report, view, as_json=as_json)
             if stay:
-                view.say("The cluster runs until Ctrl-C.")
+                view.echo("The cluster runs until Ctrl-C.")
                 await trio.sleep_forever()
             return report.passed
 
@@ -223,18 +223,18 @@ def _report(report: PlayReport, view: View, *, as_json: bool) -> None:
 
     before_s = _world_before_s() if report.measured_ms else 0.0
     for what, took_ms in report.measured_ms.items():
-        view.say(f"{what.replace('_', ' ')}: final after {took_ms:.0f} ms")
+        view.echo(f"{what.replace('_', ' ')}: final after {took_ms:.0f} ms")
     if before_s:
-        view.say(f"  with custody transfer at T+1 (modelled: p2pledger bench sim baseline): {before_s / 3_600:.1f} h")
+        view.echo(f"  with custody transfer at T+1 (modelled: p2pledger bench sim baseline): {before_s / 3_600:.1f} h")
     for finding in report.findings:
-        view.say(f"FINDING  {finding}")
-    view.say(
+        view.echo(f"FINDING  {finding}")
+    view.echo(
         f"{counted(len(report.steps), 'step')}, {counted(report.refusals, 'refusal')} among them, "
         f"{sum(not step.ok for step in report.steps)} not as expected; state roots "
         f"{'equal' if report.state_roots_equal else 'DIFFER'}, supply "
         f"{'conserved' if report.supply_conserved else 'NOT CONSERVED'}; {report.seconds:.1f} s"
     )
-    view.say(f"VERDICT: {'GREEN' if report.passed else 'RED'}")
+    view.echo(f"VERDICT: {'GREEN' if report.passed else 'RED'}")
     if as_json:
         print(json.dumps({**report.values(), "world_before_s": before_s}), flush=True)
 
@@ -257,14 +257,14 @@ def _play_venues(
 
     async def play() -> bool:
         async with played(view, validators=validators, seed=seed, directory=directory, explorer=explorer) as report:
-            view.say(venues_text(report))
+            view.echo(venues_text(report))
             if as_json:
                 emit("p2pledger.demo.venues/1", {"scenario": NAME, "passed": report.passed, **asdict(report)})
             if stay:
-                view.say("The cluster runs until Ctrl-C.")
+                view.echo("The cluster runs until Ctrl-C.")
                 await trio.sleep_forever()
             elif explorer:
-                view.say("With --stay the explorer remains open after the day.")
+                view.echo("With --stay the explorer remains open after the day.")
             return report.passed
 
     if not _run(play):

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, echo, emit, table
 
 
 @command
@@ -63,6 +63,6 @@ def doctor(
         print(table(("check", "", "found"), rows))
         for item in checks:
             if item["advice"]:
-                say(f"  {item['name']}: {item['advice']}")
+                echo(f"  {item['name']}: {item['advice']}")
     if not all(check["ok"] for check in checks):
         raise SystemExit(1)

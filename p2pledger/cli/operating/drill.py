@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.output import command, counted, echo, emit
 
 if TYPE_CHECKING:
     from p2pledger.oversight.verification.drill import Drill
@@ -98,7 +98,7 @@ def _show(file: Path, result: Drill, findings: list[str], as_json: bool) -> None
     for finding in findings:
         print(f"FAILED        {finding}")
     if not findings:
-        say(f"{file} restores, and its blocks and snapshots are sound")
+        echo(f"{file} restores, and its blocks and snapshots are sound")
 
 
 def _time_text(time_ms: int) -> str:

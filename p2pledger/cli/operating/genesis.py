@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationOption, CallersOption, InstitutionOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, listing, say
+from p2pledger.cli.output import command, counted, echo, emit, listing
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 
@@ -94,7 +94,7 @@ def draft(
     if signature:
         write_new(*signature)
     _show(founding, file, as_json)
-    say(f"next: send {file} to all founders; each runs 'p2pledger network genesis sign'")
+    echo(f"next: send {file} to all founders; each runs 'p2pledger network genesis sign'")
 
 
 @app.command()
@@ -129,7 +129,7 @@ def sign(
     default, signature = _signature(founding, directory)
     write_new(out := out or default, signature)
     _show(founding, out, as_json)
-    say(f"next: send {out} to whoever runs 'p2pledger network genesis assemble'")
+    echo(f"next: send {out} to whoever runs 'p2pledger network genesis assemble'")
 
 
 @app.command()
@@ -150,7 +150,7 @@ def assemble(
     founding, network = assemble_network(file, signatures)
     write_new(out, network.encode())
     _show(founding, out, as_json)
-    say(f"next: send {out} to all founders; each runs 'p2pledger node join'")
+    echo(f"next: send {out} to all founders; each runs 'p2pledger node join'")
 
 
 def assemble_network(file: Path, signatures: list[Path] | None) -> tuple[FoundingFile, NetworkFile]:
@@ -212,11 +212,11 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     genesis, parameters = founding.genesis, asdict(founding.parameters)
     quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight
     if not genesis.registers:
-        say("warning: no founder keeps a register, so assets need a vote first ('node init --register')")
+        echo("warning: no founder keeps a register, so assets need a vote first ('node init --register')")
     for sentence in founding.unused_setting_warnings():
         warn(sentence)
     if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
-        say("warning: without voted_powers an operator can appoint regulators alone (see 'p2pledger docs governance')")
+        echo("warning: without voted_powers an operator can appoint regulators alone (see 'p2pledger docs governance')")
     if not (retention_days := founding.parameters.retention_days):
         warn("with retention_days=0 the state keeps every finished record (see 'p2pledger docs retention')")
     settings = _access(founding)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -42,5 +42,5 @@ def accept(invitation: Invitation, institution: Institution) -> str:
     from p2pledger.primitives.text.dates import time_text
 
     if deadline_ms := trio.run(accept_invitation, invitation, institution):
-        say(f"you are registered once your sponsor has signed too, by {time_text(deadline_ms)}")
+        echo(f"you are registered once your sponsor has signed too, by {time_text(deadline_ms)}")
     return "accepted" if deadline_ms else "complete"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, say
+from p2pledger.cli.output import ExitCode, command, counted, echo, emit
 
 if TYPE_CHECKING:
     from p2pledger.client.access.keyfiles import KeyFile
@@ -68,7 +68,7 @@ def new(
         keypair = Keypair.from_seed(os.urandom(32))
     else:
         keypair = development_keypair(seed, "member", owner)
-        say(f"DEV KEY from seed {seed}: anybody can compute it. Never use it for anything of value.")
+        echo(f"DEV KEY from seed {seed}: anybody can compute it. Never use it for anything of value.")
     KeyFile(owner, keypair).save(path, passphrase_for_new_key(path) if encrypted else None)
     _show_new(KeyFile.load(path), path, as_json)
 
@@ -96,7 +96,7 @@ def encrypt(
 
     is_plain = _protection(KeyFile.load(path)) == "plain"
 
-    def ask() -> str:
+    def query() -> str:
         if new_passphrase_file:
             return from_file(new_passphrase_file)
         try:  # For a key that is encrypted, the environment holds the old passphrase.
@@ -105,8 +105,8 @@ def encrypt(
             error.hint = "Give the new one with --new-passphrase-file"
             raise
 
-    _show(KeyFile.set_passphrase(path, ask), path, as_json)
-    say("earlier copies and backups of the file are not protected by this passphrase")
+    _show(KeyFile.set_passphrase(path, query), path, as_json)
+    echo("earlier copies and backups of the file are not protected by this passphrase")
 
 
 @app.command()
@@ -198,7 +198,7 @@ def rotate(
 
     source = token_of(module, token, {"--new-key": new_key}) or new_key
     done = rotate_key(
-        directory, member, path=key, source=source, accounts=accounts or (), overlap_s=overlap, report=say
+        directory, member, path=key, source=source, accounts=accounts or (), overlap_s=overlap, report=echo
     )
     remaining = _find_remaining_powers(done, directory)
     if as_json:
@@ -214,11 +214,11 @@ def rotate(
         emit("p2pledger.keys.rotate/1", values)
     else:
         print(f"{done.new_key.hex()} signs for {counted(len(done.accounts), 'account')}")
-    say(f"back up the new key. Keep {done.retired} while it has accounts, or confidential or RSCoin notes")
+    echo(f"back up the new key. Keep {done.retired} while it has accounts, or confidential or RSCoin notes")
     if remaining:
-        say("NOT COMPLETE: an old key is still in force")
+        echo("NOT COMPLETE: an old key is still in force")
         for power, remedy in remaining:
-            say(f"  {power}\n    next: {remedy}")
+            echo(f"  {power}\n    next: {remedy}")
         raise SystemExit(ExitCode.FAILED)
 
 
@@ -252,7 +252,7 @@ def check(path: KeyArgument, as_json: JsonOption = False) -> None:
         key.keypair.rejections.clear()
     key.keypair.sign(KEY_CHECK_TAG + os.urandom(32))
     _show(key, path, as_json)
-    say("the key signs")
+    echo("the key signs")
 
 
 @app.command()
@@ -301,9 +301,9 @@ def _show_new(key: KeyFile, path: Path, as_json: bool) -> None:
 
     _show(key, path, as_json)
     if not as_json:
-        say("The key has no account yet. A member opens one, and registers it under a name:")
-        say(f"  p2pledger account open --opener MEMBER --policy '1 of {key.keypair.checked_public_key}'")
-        say(f"  p2pledger party register --sponsor MEMBER --party ACCOUNT --name {quote(key.name)} ...")
+        echo("The key has no account yet. A member opens one, and registers it under a name:")
+        echo(f"  p2pledger account open --opener MEMBER --policy '1 of {key.keypair.checked_public_key}'")
+        echo(f"  p2pledger party register --sponsor MEMBER --party ACCOUNT --name {quote(key.name)} ...")
 
 
 def _protection(key: KeyFile) -> str:
@@ -322,14 +322,14 @@ def _show(key: KeyFile, path: Path, as_json: bool) -> None:
         place = {"module": key.keypair.location, "token": key.keypair.token.label, "label": key.keypair.label}
     if as_json:
         account = genesis_account_id(name).hex()  # A released field. The account exists only for a member of this name.
-        told = {
+        values = {
             "name": name,
             "public_key": public_key,
             "checked_public_key": checked,
             "account": account,
             "path": str(path),
         }
-        emit("p2pledger.keys/1", {**told, "protection": _protection(key), **place})
+        emit("p2pledger.keys/1", {**values, "protection": _protection(key), **place})
     else:
         print(f"name        {name}\npublic key  {public_key}\nfor policy  {checked}\nfile        {path}")
         print(f"protection  {_protection(key)}")

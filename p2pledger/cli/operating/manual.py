@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.output import command, say
+from p2pledger.cli.output import command, echo
 from p2pledger.primitives.errors import InvalidInput
 
 _MAX_FOUND = 10
@@ -90,7 +90,7 @@ def _search(words: list[str]) -> None:
         raise InvalidInput(f"no section of the manual contains {phrase!r}", hint="Use fewer words", code="usage")
     print(*(lines for _, lines in sorted(found)[:_MAX_FOUND]), sep="\n")
     if len(found) > _MAX_FOUND:
-        say(f"{len(found) - _MAX_FOUND:,} more sections match; add a word to narrow the search")
+        echo(f"{len(found) - _MAX_FOUND:,} more sections match; add a word to narrow the search")
 
 
 def _for_terminal(text: str, page: Path) -> str:

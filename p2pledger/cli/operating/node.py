@@ -12,7 +12,7 @@ import typer
 from p2pledger.cli.operating.genesis import assemble_network, write_new
 from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
 from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, InstitutionOption, JsonOption, MetricsOption
-from p2pledger.cli.output import command, emit, listing, root_cause, say
+from p2pledger.cli.output import command, echo, emit, listing, root_cause
 from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ def init(
     )
     _warn_without_node(card, {"--address": address, "--listen": listen, "--metrics": metrics, "--index": index})
     _show("init", made, as_json, card=str(directory / CARD_FILE))
-    say("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
+    echo("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
 
 
 @app.command()
@@ -185,16 +185,16 @@ def join(
             if getattr(institution.card, setting) != (announced := getattr(before, setting)):
                 warn(f"the {setting} in card.toml is not used: the node takes {announced!r} from config.json")
     institution = Institution.load(directory)
-    proposal = None if invitation or name else write_admission(institution, say=say)
+    proposal = None if invitation or name else write_admission(institution, echo=echo)
     card = institution.card
     named = [network.genesis.validator_set, *(restart.validators for restart in network.genesis.restarts)]
     for one in institution.contacts():
         if all(validators.signer_index(one.key) is None for validators in named):
-            say(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
+            echo(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
     own = {bytes.fromhex(card.member_key), *institution.retired_keys()}
     for founder in network.genesis.members:
         if founder.name == card.name and own.isdisjoint(dict(founder.policy.keys)):
-            say(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
+            echo(f"warning: a founder with another key is called {card.name}; if that is not you, choose another name")
     _show(
         "join",
         institution,
@@ -205,12 +205,12 @@ def join(
         **({"registration": accept(invitation, institution)} if invitation else {}),
     )
     if not genesis_hash:
-        say("compare the genesis hash with a member's, over a separate channel")
+        echo("compare the genesis hash with a member's, over a separate channel")
     if pinned and not trusted_block:
-        say("compare the trusted block with the inviting member's, over a separate channel")
+        echo("compare the trusted block with the inviting member's, over a separate channel")
     if name and not invitation:
-        say(f"next: send {directory / CARD_FILE} to your firm, or to whoever will invite you")
-    _say_next(institution, proposal)
+        echo(f"next: send {directory / CARD_FILE} to your firm, or to whoever will invite you")
+    _print_next_step(institution, proposal)
 
 
 @app.command()
@@ -252,7 +252,7 @@ def run(
         if audit.findings:
             why, hint = audit.findings[0], f"Start without --verify. {DAMAGE_HINT}"
             raise NodeStopped("the store is damaged", where=str(folder), why=why, hint=hint, code="damaged_store")
-        say(f"the store is sound up to height {audit.height:,}")
+        echo(f"the store is sound up to height {audit.height:,}")
     config = load_config(folder)
     for sentence in config.unused_setting_warnings():
         warn(f"config.json: {sentence}")
@@ -261,7 +261,7 @@ def run(
     except OSError as error:
         warn(f"{directory / CONFIG_COPY_FILE} is out of date, and cannot be written: {error.strerror}")
     try:
-        run_in_foreground(replace(config, metrics=metrics or config.metrics), say, keeps_session_key=session_key)
+        run_in_foreground(replace(config, metrics=metrics or config.metrics), echo, keeps_session_key=session_key)
     except BaseException as error:
         _advise_pruning(root_cause(error), institution)
         raise
@@ -368,7 +368,7 @@ async def _wait_healthy(institution: Institution, wait_s: float) -> None:
             except RequestFailed as error:  # A node that repairs its store at its start refuses the query.
                 sentence = error.what
             if sentence != last:
-                say(last := sentence)
+                echo(last := sentence)
             await trio.sleep(0.25)
 
 
@@ -424,11 +424,11 @@ def backup(
         emit("p2pledger.node.backup/1", {"file": str(file), "height": height, "bytes": file.stat().st_size})
     else:
         print(f"{file}: height {height:,}, {file.stat().st_size:,} bytes")
-    say(f"next: test it with 'p2pledger node drill {file}'")
+    echo(f"next: test it with 'p2pledger node drill {file}'")
     if institution.card.is_member:
-        say(f"the member key, {institution.member_key_file}, is not in it (see 'p2pledger docs integrating/keys')")
+        echo(f"the member key, {institution.member_key_file}, is not in it (see 'p2pledger docs integrating/keys')")
     if findings := Progress.load(institution.node_folder).findings:
-        say(f"NOT COMPLETE: keep your older backups, since this one has the node's damage: {findings[0]}")
+        echo(f"NOT COMPLETE: keep your older backups, since this one has the node's damage: {findings[0]}")
         raise SystemExit(1)
 
 
@@ -460,7 +460,7 @@ def restore(
         file, directory, address=address, listen=listen, member_key=member_key, encrypt=encrypt, token=place
     )
     if institution.card.is_member and member_key is None:
-        say(
+        echo(
             f"the member key is not here: put it at {institution.member_key_file}, or replace it "
             f"(see 'p2pledger docs integrating/keys')"
         )
@@ -469,8 +469,8 @@ def restore(
             f"{member_key} is not the member key that the backup names. Unless the key was rotated since, replace "
             f"{institution.member_key_file} with the right one"
         )
-    _tell_new_key("restore", institution, as_json, height=height)
-    say("If this was only a test, delete the directory. 'p2pledger node drill' tests a backup and leaves nothing")
+    _print_new_key("restore", institution, as_json, height=height)
+    echo("If this was only a test, delete the directory. 'p2pledger node drill' tests a backup and leaves nothing")
 
 
 @app.command()
@@ -509,7 +509,7 @@ def rekey(
     if encrypt and node_key:
         raise InvalidInput("--encrypt does not apply to the key of an external signer", code="usage")
     key = KeyFile.load(node_key).keypair if node_key else None
-    _tell_new_key("rekey", backups.rekey(institution, encrypt=encrypt, token=place, key=key), as_json)
+    _print_new_key("rekey", backups.rekey(institution, encrypt=encrypt, token=place, key=key), as_json)
 
 
 @app.command()
@@ -526,7 +526,7 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     institution = Institution.load(directory)
     with institution.lock_node_directory(), defer_interruption():
         mark_original(institution.node_folder)
-    say(f"{institution.card.name} votes from this directory; delete the one that it came from")
+    echo(f"{institution.card.name} votes from this directory; delete the one that it came from")
 
 
 @app.command("clear-stop")
@@ -553,13 +553,13 @@ def clear_stop(
     folders = {name: node_directory(directory, name) for name in ([node] if node else names)}
     stops = {name: reason for name, folder in folders.items() if (reason := safety_stop.recorded_stop(folder))}
     if not stops:
-        say("no node here has a safety stop")
+        echo("no node here has a safety stop")
     for name, reason in stops.items():
         if not yes:
             hint = "Follow 'p2pledger docs forks', then run this again with --yes"
             raise InvalidInput(f"{name} stopped for safety", why=reason, hint=hint, code="usage")
         safety_stop.clear_stop(folders[name])
-        say(f"{name} may start again; it had stopped with {reason}")
+        echo(f"{name} may start again; it had stopped with {reason}")
 
 
 @app.command("report-stop")
@@ -578,11 +578,11 @@ def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
 
     config = load_config(Institution.load(directory).node_folder)
     if not stop_in_force(config.directory):
-        say("this node has no safety stop")
+        echo("this node has no safety stop")
     elif not config.metrics:
-        say("this node has a safety stop, and no setting metrics")
+        echo("this node has a safety stop, and no setting metrics")
     else:
-        say(f"reporting the safety stop at {config.metrics}")
+        echo(f"reporting the safety stop at {config.metrics}")
         trio.run(metrics.serve_stopped_status, config)
 
 
@@ -597,12 +597,12 @@ def print_key_location(institution: Institution) -> None:
     from p2pledger.engine.signers.external import ExternalSigner
 
     if isinstance(key := load_keypair(institution.node_folder), ExternalSigner):
-        say(f"the new key is held by an external signer: {key.location}")
+        echo(f"the new key is held by an external signer: {key.location}")
     else:
-        say(f"the new key is in the file {institution.node_folder / KEY_FILE}, and not in a signer or hardware module")
+        echo(f"the new key is in the file {institution.node_folder / KEY_FILE}, and not in a signer or hardware module")
 
 
-def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
+def _print_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
     from p2pledger.cluster.admitting import write_admission
     from p2pledger.cluster.node_recovery import is_sole_validator, restart_instructions
 
@@ -611,17 +611,19 @@ def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: ob
     print_key_location(institution)
     if institution.card.is_validator and engine == "simplex":
         if is_sole_validator(institution):
-            say("next: restart the network, since no other validator is known that could seat the new key")
-            say(restart_instructions(institution))
+            echo("next: restart the network, since no other validator is known that could seat the new key")
+            echo(restart_instructions(institution))
         else:
-            say(f"next, once the old node is gone for good: p2pledger node recover --directory {institution.directory}")
-            say("it seats the new key, or says whether that needs a vote on the proposal or a restart of the network")
+            echo(
+                f"next, once the old node is gone for good: p2pledger node recover --directory {institution.directory}"
+            )
+            echo("it seats the new key, or says whether that needs a vote on the proposal or a restart of the network")
         return
     if institution.card.is_validator and engine == "poa":
-        say("warning: the validators of a poa network never change, so the new key can only follow")
+        echo("warning: the validators of a poa network never change, so the new key can only follow")
     elif institution.card.is_validator and engine in ("pos", "dpos"):
-        say("next: move your stake to the new key with 'p2pledger network stake'")
-    _say_next(institution, proposal)
+        echo("next: move your stake to the new key with 'p2pledger network stake'")
+    _print_next_step(institution, proposal)
 
 
 def _show(what: str, institution: Institution, as_json: bool, **more: object) -> None:
@@ -633,15 +635,15 @@ def _show(what: str, institution: Institution, as_json: bool, **more: object) ->
         print("\n".join(f"{name.replace('_', ' '):<14}{value}" for name, value in values.items() if value))
 
 
-def _say_next(institution: Institution, proposal: Path | None) -> None:
+def _print_next_step(institution: Institution, proposal: Path | None) -> None:
     from p2pledger.engine.directory.config import load_genesis
 
     if proposal and not institution.card.has_node and load_genesis(institution.directory).parameters.party_access:
-        say("next: have a depository register this name and key (see 'p2pledger docs investors')")
-        say(f"To become a member instead, send {proposal} to one. A clerk sends card.toml to its firm")
+        echo("next: have a depository register this name and key (see 'p2pledger docs investors')")
+        echo(f"To become a member instead, send {proposal} to one. A clerk sends card.toml to its firm")
     elif proposal is not None:
-        say(f"next: send {proposal} to a member, who runs 'p2pledger network proposal make'")
+        echo(f"next: send {proposal} to a member, who runs 'p2pledger network proposal make'")
         if not (institution.card.roles or institution.card.has_node):
-            say("A clerk needs no admission: send card.toml to your firm instead (see 'p2pledger docs approvals')")
+            echo("A clerk needs no admission: send card.toml to your firm instead (see 'p2pledger docs approvals')")
     if institution.card.has_node:
-        say(f"next: p2pledger node run --directory {institution.directory}")
+        echo(f"next: p2pledger node run --directory {institution.directory}")

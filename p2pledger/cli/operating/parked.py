@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import counted, list_command, print_list, say
+from p2pledger.cli.output import counted, echo, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, time_text, who_text
 from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
@@ -25,13 +25,13 @@ def parked(who: WhoArgument, query: Query) -> None:
     Example: p2pledger party parked broker-1
     """
 
-    async def ask(client: Queries, names: Names) -> Viewed[ParkedTasks]:
+    async def fetch(client: Queries, names: Names) -> Viewed[ParkedTasks]:
         party = account_named_by(names, who)
         return await fetch_all_pages(partial(client.parked_tasks, party))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("parked", answer)
+        emit_response("parked", answer)
         return
     lines = answer.statement.lines
     print_list(
@@ -44,5 +44,5 @@ def parked(who: WhoArgument, query: Query) -> None:
         is_quiet=True,
     )
     if lines:
-        say("'p2pledger party retry-task --by WHO --task TASK' runs one again; the nodes log 'fault_contained'")
-    say(f"{counted(len(lines), 'parked task')} for {who} at height {answer.height}")
+        echo("'p2pledger party retry-task --by WHO --task TASK' runs one again; the nodes log 'fault_contained'")
+    echo(f"{counted(len(lines), 'parked task')} for {who} at height {answer.height}")

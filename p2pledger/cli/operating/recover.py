@@ -10,7 +10,7 @@ import typer
 from p2pledger.cli.operating import node
 from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 
 
 @command
@@ -69,21 +69,21 @@ def recover(
     hardware = token_of(module, token, {"--encrypt": encrypt})
     institution = prepare_node(
         directory,
-        say,
+        echo,
         retires_key=retire_key,
         encrypt=encrypt,
         token=hardware,
         options=SettingOptions(address or None, listen or None, region, metrics, index, keep, from_snapshot or None),
         member_key=member_key,
-        before_retiring=lambda stopped: trio.run(require_replaceable_key, stopped, say, timeout),
-        before_writing=lambda stopped: trio.run(partial(check_seat, retires_key=retire_key), stopped, say, timeout),
+        before_retiring=lambda stopped: trio.run(require_replaceable_key, stopped, echo, timeout),
+        before_writing=lambda stopped: trio.run(partial(check_seat, retires_key=retire_key), stopped, echo, timeout),
     )
     node.print_key_location(institution)
     try:
-        height = trio.run(partial(claim_seat, retires_key=retire_key), institution, say, timeout)
+        height = trio.run(partial(claim_seat, retires_key=retire_key), institution, echo, timeout)
     except P2PLedgerError as error:
         if error.code == "no_quorum":
-            say(restart_instructions(institution))
+            echo(restart_instructions(institution))
         raise
     card = institution.card
     if as_json:
@@ -93,4 +93,4 @@ def recover(
     if run:
         node.run(directory=directory)
     else:
-        say(f"next: p2pledger node run --directory {directory}")
+        echo(f"next: p2pledger node run --directory {directory}")

@@ -9,7 +9,7 @@ import typer
 
 from p2pledger.cli.operating.genesis import write_new
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
-from p2pledger.cli.output import command, emit, listing, say
+from p2pledger.cli.output import command, echo, emit, listing
 from p2pledger.cli.shared.risks import confirm, warn
 
 if TYPE_CHECKING:
@@ -70,8 +70,8 @@ def report(
     else:
         print(f"{file}: {made.name} has final height {made.final_height:,}")
     if not made.knows_votes:
-        say("warning: the vote log is lost or a copy, so this report gives blocks and does not count as a survivor's")
-    say("next: send it to the survivor with the greatest final height; it holds the transactions of the last blocks")
+        echo("warning: the vote log is lost or a copy, so this report gives blocks and does not count as a survivor's")
+    echo("next: send it to the survivor with the greatest final height; it holds the transactions of the last blocks")
 
 
 @app.command()
@@ -107,8 +107,8 @@ def propose(
         warn(f"no card names the node of {', '.join(dropped)}, which would lose its seat")
     write_new(file, plan.encode())
     _show(plan, file, risks, as_json)
-    say(f"next: send {file} to all members, and the genesis hash by another channel")
-    say("      each runs 'p2pledger network restart sign'")
+    echo(f"next: send {file} to all members, and the genesis hash by another channel")
+    echo("      each runs 'p2pledger network restart sign'")
 
 
 @app.command()
@@ -156,10 +156,10 @@ def sign(
     restarting.sign(plan, directory, keypairs, out, is_second=replace)
     _show(plan, out, risks, as_json, state_checked=is_checked)
     if is_checked:
-        say("the state, the members and the old validators are those of this node")
+        echo("the state, the members and the old validators are those of this node")
     else:
-        say("no node here has the state, so the members and the old validators rest on the genesis hash")
-    say(f"next: send {out} to whoever runs 'p2pledger network restart assemble'")
+        echo("no node here has the state, so the members and the old validators rest on the genesis hash")
+    echo(f"next: send {out} to whoever runs 'p2pledger network restart assemble'")
 
 
 @app.command()
@@ -179,7 +179,7 @@ def assemble(
     plan.require_approved(genesis)
     write_new(out, plan.encode())
     _show(plan, out, risks, as_json)
-    say(f"next: send {out} to everybody; each runs 'p2pledger network restart accept'")
+    echo(f"next: send {out} to everybody; each runs 'p2pledger network restart accept'")
 
 
 @app.command()
@@ -213,7 +213,7 @@ def accept(
     else:
         restarting.accept_in_file(plan, genesis, known, on_trust=accept_risk)
     _show(plan, file, risks, as_json)
-    say("next: start the node and the programs that use this genesis")
+    echo("next: start the node and the programs that use this genesis")
 
 
 def _require_new(path: Path) -> None:

@@ -9,7 +9,7 @@ import typer
 
 from p2pledger.cli.operating.cluster import ask
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, emit, list_command, print_rows, say, wants_csv
+from p2pledger.cli.output import command, echo, emit, list_command, print_rows, wants_csv
 
 
 @list_command
@@ -74,9 +74,9 @@ def restore(
         return
     restore_at_rest(directory, name)
     _show(directory, as_json)
-    say(f"The cluster is not running. It will start from {name!r}")
+    echo(f"The cluster is not running. It will start from {name!r}")
     if faults := "; ".join(world_of(directory, name)[1].faults.sentences()):
-        say(f"A cluster starts without faults. To get the snapshot's ({faults}), restore it again after 'cluster up'")
+        echo(f"A cluster starts without faults. To get the snapshot's ({faults}), restore it again after 'cluster up'")
 
 
 def _show(directory: Path, as_json: bool) -> None:
@@ -90,7 +90,7 @@ def _show(directory: Path, as_json: bool) -> None:
         emit("p2pledger.cluster.snapshots/1", {"snapshots": [asdict(one) for one in found]})
         return
     if not found:
-        say("There is no snapshot")
+        echo("There is no snapshot")
     rows = [
         (
             one.name,

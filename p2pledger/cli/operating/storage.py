@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_rows
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 app = typer.Typer(help="Show disk use, and prune old blocks.", no_args_is_help=True)
@@ -91,16 +91,16 @@ def prune(
     if after.final_height - after.first_height < keep:
         return
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= after.first_height:
-        say(f"More blocks stay than --keep asks for: {hold.to_error()}.")
+        echo(f"More blocks stay than --keep asks for: {hold.to_error()}.")
         raise SystemExit(1)
     if indexed is not None:
-        say(
+        echo(
             f"More blocks stay than --keep asks for: the index has only reached height {indexed}. Run the node until "
             f"it has caught up. On a full disk, first delete the files in {folders[node] / 'index' / 'feed'} "
             "(see 'p2pledger docs storage')."
         )
         raise SystemExit(1)
-    say("More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage').")
+    echo("More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage').")
 
 
 @app.command("prune-index")
@@ -140,7 +140,7 @@ def prune_index(
     else:
         print(f"{node}: {freed / _MIB:,.1f} MiB freed; its index answers from height {base + 1} on")
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= base + 1:
-        say(f"More history may stay than --keep-days asks for: {hold.to_error()}.")
+        echo(f"More history may stay than --keep-days asks for: {hold.to_error()}.")
         raise SystemExit(1)
 
 

@@ -16,7 +16,7 @@ from p2pledger.cli.options import (
     NodeOption,
     PortOption,
 )
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 
 _LEAVE_WITHIN_S = 5.0
 _LINK_HOURS = 8
@@ -117,12 +117,12 @@ def web(
         leaving.start()
 
     def listening(address: str) -> None:
-        say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
+        echo(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
         # A log is read by more people than the key file, so it never gets a token.
         if members_only and is_local and sys.stderr.isatty() and (token := _own_token(directory, folder.name)):
-            say(f"This link signs you in for {_LINK_HOURS} hours. Keep it to yourself:\n{address}/#token={token}")
+            echo(f"This link signs you in for {_LINK_HOURS} hours. Keep it to yourself:\n{address}/#token={token}")
         elif members_only:
-            say("To sign in, choose your key file in the explorer, or run 'p2pledger node web token --as NAME'.")
+            echo("To sign in, choose your key file in the explorer, or run 'p2pledger node web token --as NAME'.")
         runner.on_stop = stop
         runner.notify_started()
 
@@ -186,14 +186,14 @@ def token(
     keypair, name = consortium.keypair(who), consortium.session_name(who)
     until_ms = time.time_ns() // 1_000_000 + 60_000 * minutes
     try:
-        asked = common.node or folder_of(common.directory).name
+        requested = common.node or folder_of(common.directory).name
     except P2PLedgerError as error:
         error.hint = "Name the node whose HTTP API you use, with --node NAME"
         raise
-    made = Token(consortium.genesis.network_id, keypair.public_key, name, asked, until_ms)
+    made = Token(consortium.genesis.network_id, keypair.public_key, name, requested, until_ms)
     text = made.signed(keypair)
     if common.as_json:
-        emit("p2pledger.web.token/1", {"token": text, "as": who, "node": asked, "until_ms": until_ms})
+        emit("p2pledger.web.token/1", {"token": text, "as": who, "node": requested, "until_ms": until_ms})
     else:
         print(text)
-        say(f"It reads as {who} at {asked} for {minutes} minutes: curl -H 'Authorization: Bearer TOKEN' ...")
+        echo(f"It reads as {who} at {requested} for {minutes} minutes: curl -H 'Authorization: Bearer TOKEN' ...")

@@ -12,7 +12,7 @@ import typer
 
 from p2pledger.cli.holdings.data import cell_text
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, list_command, print_rows, say, table, wants_csv
+from p2pledger.cli.output import ExitCode, command, counted, echo, emit, list_command, print_rows, table, wants_csv
 from p2pledger.cli.shared.index_options import IndexOption, MemoryOption, SecondsOption, emit_many, selected
 from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import InvalidInput
@@ -98,7 +98,7 @@ def check(
                     lines.append({"rule": rule.name, **{status: counts[status] for status in _STATUSES}, "error": None})
                 except InvalidInput as error:
                     error.where = str(rule.file)
-                    say(f"rule {rule.name} was not run: {error}")
+                    echo(f"rule {rule.name} was not run: {error}")
                     lines.append({"rule": rule.name, **dict.fromkeys(_STATUSES), "error": error.code})
     still_open, failed = sum(line["open"] or 0 for line in lines), any(line["error"] for line in lines)
     if as_json:
@@ -106,7 +106,7 @@ def check(
     else:
         print(table(("rule", *_STATUSES, ""), [list(map(cell_text, line.values())) for line in lines], _STATUSES))
     how = "; 'p2pledger audit exceptions' lists them" if still_open else ""
-    say(f"{counted(still_open, 'open exception')} at height {height}{how}")
+    echo(f"{counted(still_open, 'open exception')} at height {height}{how}")
     if still_open or failed:
         raise SystemExit(ExitCode.USAGE if failed else ExitCode.FAILED)
 
@@ -134,7 +134,7 @@ def exceptions(
     from p2pledger.oversight.data.source import pages
 
     def notes(each: Finding) -> str:
-        return "; ".join(f"{said.by}, {said.time}: {said.note}" for said in each.acknowledgements)
+        return "; ".join(f"{stated.by}, {stated.time}: {stated.note}" for stated in each.acknowledgements)
 
     def line(each: Finding) -> list[str]:
         return [each.id[:_DIGITS], each.status, *map(cell_text, each.row.values()), notes(each)]
@@ -153,7 +153,7 @@ def exceptions(
             for page in pages(alike):
                 print(f"{name}\n{table(('exception', 'status', *columns, 'acknowledged'), map(line, page))}\n")
                 count += len(page)
-        say(counted(count, "exception" if everything else "open exception"))
+        echo(counted(count, "exception" if everything else "open exception"))
 
 
 @command
@@ -184,11 +184,11 @@ def acknowledge(
         raise InvalidInput("give either the identifiers of exceptions or --rule, but not both", hint=hint, code="usage")
     if not (by.strip() and note.strip()):
         raise InvalidInput("--by and --note must not be empty", code="usage")
-    said = Acknowledgement(by, note, time_text(int(time()) * 1_000))
+    stated = Acknowledgement(by, note, time_text(int(time()) * 1_000))
     with _opened(path, directory) as found:
         _require_rule(found, rule)
-        count = found.acknowledge(identifiers or (each.id for each in found.findings(rule)), said)
+        count = found.acknowledge(identifiers or (each.id for each in found.findings(rule)), stated)
     if as_json:
-        emit("p2pledger.audit.acknowledge/1", {"acknowledged": count, **asdict(said)})
+        emit("p2pledger.audit.acknowledge/1", {"acknowledged": count, **asdict(stated)})
     else:
         print(f"{counted(count, 'exception')} acknowledged")

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import Common, CsvOption, JsonOption
-from p2pledger.cli.output import command, one_format, say
+from p2pledger.cli.output import command, echo, one_format
 from p2pledger.cli.shared.report_options import print_lines
 from p2pledger.primitives.errors import InvalidInput
 
@@ -78,9 +78,9 @@ def onboard(
     lines = trio.run(partial(run, files, common.directory, by, node=common.node))
     print_lines(form, "party.lei.onboard", {"is_dry_run": dry_run}, onboarding.Onboarded, lines)
     flagged, absent = sum(bool(each.flag) for each in lines), sum(not each.legal_name for each in lines)
-    say(f"parties with an LEI: {len(lines):,}; flagged: {flagged:,}; not in the files: {absent:,}")
+    echo(f"parties with an LEI: {len(lines):,}; flagged: {flagged:,}; not in the files: {absent:,}")
     if unsigned := sum(each.match == onboarding.UNSIGNED for each in lines):
-        say(
+        echo(
             f"not registered until they sign: {unsigned:,}\n"
             f"next: 'p2pledger draft list {shlex.quote(by)}' shows the ID and the missing ACCOUNT of each\n"
             "  p2pledger draft sign ID ACCOUNT --draft FILE\n"

@@ -56,7 +56,7 @@ def orders_list(
     """
     from p2pledger.primitives.responses.views import OrderRecords
 
-    async def ask(client: Queries, names: Names) -> Viewed[OrderRecords]:
+    async def fetch(client: Queries, names: Names) -> Viewed[OrderRecords]:
         who = account_named_by(names, party) if party else b""
         answer = await client.order_records(party=who)
         lines, after = list(answer.statement.lines), answer.statement.next
@@ -65,12 +65,14 @@ def orders_list(
             lines, after = [*lines, *page.lines], page.next
         return replace(answer, statement=OrderRecords(tuple(lines), b""))
 
-    answer, names = query.read(ask, lists="orders")
+    answer, names = query.read(fetch, lists="orders")
     records = answer.statement.lines
     if query.as_json:
         beside = ("entered_ms", "ended_ms", "lifts", "lifted_by")
-        told = [{**plain_of(each.line), **{name: plain_of(getattr(each, name)) for name in beside}} for each in records]
-        emit("p2pledger.orders.list/1", {**state_of(answer), "lines": told})
+        reported = [
+            {**plain_of(each.line), **{name: plain_of(getattr(each, name)) for name in beside}} for each in records
+        ]
+        emit("p2pledger.orders.list/1", {**state_of(answer), "lines": reported})
         return
     print_list(sorted(records, key=lambda each: each.entered_ms), *_columns(names, records))
 

@@ -8,7 +8,7 @@ import typer
 
 from p2pledger.cli.output import command
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import PublicQuery, emit_statement
+from p2pledger.cli.shared.views import PublicQuery, emit_response
 
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
@@ -46,14 +46,14 @@ def permissions_explain(
     kind = operation_kind(what)
     named = asset_id(asset) if asset else b""
 
-    async def ask(client: Queries, names: Names) -> Viewed[Any]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Any]:
         units = parse_amount(amount, names.decimals.get(named, 0), asset) if amount else 0
         return await client.explain(account_named_by(names, who), kind.code, named, units)
 
-    answer, _ = query.read(ask)
+    answer, _ = query.read(fetch)
     found = answer.statement
     if query.as_json:
-        emit_statement("permissions.explain", answer)
+        emit_response("permissions.explain", answer)
     else:
         print(f"{'allowed' if found.is_allowed else 'refused'} by: {found.rule}")
         print(f"  {found.why}")

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import Common
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.shared.report_options import opened
 from p2pledger.cli.shared.views import AtOption
 
@@ -60,6 +60,6 @@ def pfmi(
         write_output(out, page_of(disclosure).encode())
         applying = [each for each in disclosure.principles if each.applies]
         unstated = sum(not each.operator_statement for each in applying)
-        say(f"wrote {out}: {len(applying)} principles apply, and {unstated} await the operator's statement")
+        echo(f"wrote {out}: {len(applying)} principles apply, and {unstated} await the operator's statement")
     if common.as_json:
         emit("p2pledger.report.pfmi/1", to_json_value(disclosure))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import command, counted, say
+from p2pledger.cli.output import command, counted, echo
 from p2pledger.cli.shared.report_options import FromOption, Report, Source, ToOption, plain, print_lines
 from p2pledger.cli.shared.views import AtOption
 from p2pledger.primitives.errors import InvalidInput
@@ -53,14 +53,14 @@ def feed(
     \b
     Example: p2pledger report feed --asset CND100000017 --from 2026-03-02 --csv
     """
-    from p2pledger.oversight.reports.trades import Trade, trades
+    from p2pledger.oversight.reports.trades import SettledTrade, trades
 
     form = report.form
     with report.opened(first, last) as source:
         assets, of_venue, side = _assets(source, asset), _party(source, venue), _party(source, party)
         lines = trades(source.past, source.read, source.after, asset=assets, venue=of_venue, party=side)
         about = {"after_height": source.after, **source.about}
-        print_lines(form, "report.feed", about, Trade, lines, ("height", "trade_day", "way", "id", "part"))
+        print_lines(form, "report.feed", about, SettledTrade, lines, ("height", "trade_day", "way", "id", "part"))
 
 
 @app.command()
@@ -161,7 +161,7 @@ def exposure(
                 f"at {source.about['time']}{'' if source.about['whole_market'] else f', as {report.reader} sees it'}"
             )
             write_output(graph, exposure_svg(valued, captions_of(valued, about)).encode())
-            say(escape_invisible(f"wrote {graph}"))
+            echo(escape_invisible(f"wrote {graph}"))
         _print_valued(form, source, valued)
 
 
@@ -178,7 +178,7 @@ def _print_valued(form: str, source: Source, report: ValuedReport) -> None:
             print(f"\n{title}")
             print_lines(form, "", {}, kind, lines)
     if unvalued := [f"{plain(each.asset)} ({each.status})" for each in report.prices if each.price is None]:
-        say(f"the sums leave out assets without a current price: {', '.join(unvalued)}")
+        echo(f"the sums leave out assets without a current price: {', '.join(unvalued)}")
 
 
 @app.command()
@@ -210,7 +210,7 @@ def transactions(
     """
     from p2pledger.engine.storage.files import read_bounded
     from p2pledger.oversight.reports.names import party_text
-    from p2pledger.oversight.reports.trades import Trade, trades
+    from p2pledger.oversight.reports.trades import SettledTrade, trades
     from p2pledger.oversight.reports.transaction_report import (
         FIELDS,
         ReportedTrade,
@@ -254,7 +254,7 @@ def transactions(
         assets = _assets(source, asset)
         about = {"after_height": source.after, **source.about, "unknown_fields": plain(unknown)}
 
-        def settled() -> Iterator[Trade]:
+        def settled() -> Iterator[SettledTrade]:
             found = trades(source.past, source.read, source.after, asset=assets, party=firm)
             return without_financing(source.past, source.read, found, is_financing)
 
@@ -266,10 +266,10 @@ def transactions(
             print_lines(form, "report.transactions", about, CompletedTrade, completed, flags=INDICATOR_COLUMNS)
             if unused := own.unused:
                 named = ", ".join(key[:60] for key in unused[:10])
-                say(escape_invisible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {named}"))
+                echo(escape_invisible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {named}"))
             if own.not_debt:
-                say(f"field 35 is for debt only, and was left out for {counted(len(own.not_debt), 'trade')}")
+                echo(f"field 35 is for debt only, and was left out for {counted(len(own.not_debt), 'trade')}")
             return
         lines = transaction_report(source.read, settled(), party=firm, mics=mics)
         print_lines(form, "report.transactions", about, ReportedTrade, lines)
-        say(f"the ledger cannot know fields {', '.join(str(field.number) for field in unknown)}; --fields says why")
+        echo(f"the ledger cannot know fields {', '.join(str(field.number) for field in unknown)}; --fields says why")

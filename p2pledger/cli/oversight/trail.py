@@ -18,7 +18,7 @@ from p2pledger.cli.options import (
     GenesisHashOption,
     JsonOption,
 )
-from p2pledger.cli.output import command, counted, emit, one_format, print_csv, say
+from p2pledger.cli.output import command, counted, echo, emit, one_format, print_csv
 from p2pledger.cli.shared.report_options import FromOption, Report, Source, ToOption, print_lines
 from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -74,7 +74,7 @@ def trail(
         times = {"time": time_text(source.past.index.time_at(found.height) or 0)}
         with proof.open("rb") as file:
             _print(form, "audit.trail", {**source.about, **times, **_about(proof, found)}, proved_steps(file))
-        _say(proof, found, "give it to whoever checks the file")
+        _print_summary(proof, found, "give it to whoever checks the file")
 
 
 def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
@@ -95,11 +95,11 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
     past = source.past
     height = min(source.read.block.height, provable_height(past))
     if any(past.index.receipts(above)[0] for above in range(height + 1, source.read.block.height + 1)):
-        say(f"the transactions above height {height} are left out: no later block certifies them yet")
+        echo(f"the transactions above height {height} are left out: no later block certifies them yet")
     read = reading_at(past, height, source.read.scope)
     subject, partial = find_subject(read, what, kind, past), path.with_name(f"{path.name}.partial")
     if subject.last_height:
-        say(f"the proof ends at height {subject.last_height}, before its retirement: see 'p2pledger proof record'")
+        echo(f"the proof ends at height {subject.last_height}, before its retirement: see 'p2pledger proof record'")
     read, after = proved_period(past, read, subject, source.after)
     try:
         with open_output(partial) as file:
@@ -141,11 +141,11 @@ def verify(
             if as_json:
                 values = {"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)}
                 emit("p2pledger.audit.verify/1", values)
-            say(escape_invisible(f"{path} proves nothing ({fault.code}): {fault}"))
+            echo(escape_invisible(f"{path} proves nothing ({fault.code}): {fault}"))
             raise SystemExit(1) from None
         about = {"ok": True, "genesis_known": known is not None, **_about(path, found)}
         _print(form, "audit.verify", about, proved_steps(file))
-    _say(path, found, "as known here" if known else "NOT CHECKED: anybody can make a network; give --genesis")
+    _print_summary(path, found, "as known here" if known else "NOT CHECKED: anybody can make a network; give --genesis")
 
 
 def _about(path: Path, found: ProvedTrail) -> dict[str, Any]:
@@ -163,12 +163,12 @@ def _about(path: Path, found: ProvedTrail) -> dict[str, Any]:
     }
 
 
-def _say(path: Path, found: ProvedTrail, of_genesis: str) -> None:
+def _print_summary(path: Path, found: ProvedTrail, of_genesis: str) -> None:
     subject, heights = found.subject, f"after height {found.after} up to height {found.height}"
-    say(escape_invisible(f"{path}: {counted(found.steps, 'step')} of {subject.kind} {subject.name}, {heights}"))
-    say(f"  proved:     {_PROVED}\n  not proved: {_NOT_PROVED}")
-    say(escape_invisible(f"  signed by:  {', '.join(found.finality.signers)}"))
-    say(f"  genesis:    {found.finality.genesis_hash.hex()} ({of_genesis})\n  SHA-256:    {found.digest.hex()}")
+    echo(escape_invisible(f"{path}: {counted(found.steps, 'step')} of {subject.kind} {subject.name}, {heights}"))
+    echo(f"  proved:     {_PROVED}\n  not proved: {_NOT_PROVED}")
+    echo(escape_invisible(f"  signed by:  {', '.join(found.finality.signers)}"))
+    echo(f"  genesis:    {found.finality.genesis_hash.hex()} ({of_genesis})\n  SHA-256:    {found.digest.hex()}")
 
 
 def _print(form: str, schema: str, about: Mapping[str, Any], steps: Iterable[Step]) -> None:
@@ -199,7 +199,7 @@ def _authority_text(authority: Authority) -> str:
 
 def _lines(step: Step) -> Iterator[str]:
     yield f"height {step.height}  {time_text(step.time_ms)}"
-    if step.has_due_work:
+    if step.has_scheduled_tasks:
         yield f"  {_DUE}"
     for action in step.actions:
         yield f"  transaction {action.transaction.hex()}"
@@ -233,7 +233,7 @@ def _value(text: str) -> str | Decimal:
 
 
 def _rows(step: Step) -> Iterator[tuple[str | Decimal, ...]]:
-    if step.has_due_work:
+    if step.has_scheduled_tasks:
         yield "due", "", "", "", "", "", _DUE, ""
     for action in step.actions:
         signed = "; ".join(map(_authority_text, action.authorities))

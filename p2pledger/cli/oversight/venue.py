@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import LimitOption
-from p2pledger.cli.output import list_command, print_list, say, wants_csv
+from p2pledger.cli.output import echo, list_command, print_list, wants_csv
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, emit_statement, reference_of
+from p2pledger.cli.shared.views import Query, emit_response, reference_of
 from p2pledger.cli.trading.instructions import instruction_columns, instruction_pages
 
 if TYPE_CHECKING:
@@ -46,23 +46,23 @@ def venue_report(
     behind = reference_of("after", after) if after else b""
     lines: list[ReasonLine] = []
 
-    async def ask(client: Queries, names: Names) -> Viewed[VenueReport]:
+    async def fetch(client: Queries, names: Names) -> Viewed[VenueReport]:
         account = account_named_by(names, venue)
         if not query.as_json:
             lines.extend((await instruction_pages(client, b"", account, "", behind, limit)).statement.lines)
         return await client.venue_report(account, after=behind, limit=limit)
 
-    answer, names = query.read(ask, lists="instructions")
+    answer, names = query.read(fetch, lists="instructions")
     found = answer.statement
     has_more = len(found.lines) == limit < found.settled + found.failing + found.pending + found.cancelled
     cursor = found.lines[-1].id.hex() if has_more else ""
     if query.as_json:
-        emit_statement("venue.report", answer, next=cursor)
+        emit_response("venue.report", answer, next=cursor)
         return
     print_list(lines, *instruction_columns(names))
     if cursor and not wants_csv():
-        say(f"more: --after {cursor}")
+        echo(f"more: --after {cursor}")
     counts = (("settled", found.settled), ("failing", found.failing), ("pending", found.pending))
-    say(", ".join(f"{count:,} {what}" for what, count in (*counts, ("cancelled", found.cancelled))))
+    echo(", ".join(f"{count:,} {what}" for what, count in (*counts, ("cancelled", found.cancelled))))
     switched = ", ".join(f"{asset_text(line.asset)} {'on' if line.is_on else 'off'}" for line in found.assets)
-    say(f"switched: {switched or 'for no asset'}")
+    echo(f"switched: {switched or 'for no asset'}")

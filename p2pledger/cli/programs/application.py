@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, Only
-from p2pledger.cli.output import command, emit, list_command, listing, print_list, say
+from p2pledger.cli.output import command, echo, emit, list_command, listing, print_list
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import CurrentQuery, plain_of, time_text, who_text
 from p2pledger.cli.unfinished import current_command
@@ -95,7 +95,7 @@ def call(
         else:
             await _print_value(ledger, result.value)
             repeat = "  (a repeat: nothing new was done)" * outcome.is_repeat
-            say(f"final at height {outcome.height}  {outcome.id.hex()}{repeat}")
+            echo(f"final at height {outcome.height}  {outcome.id.hex()}{repeat}")
 
     _with_ledger(sending.directory, sending.node, by, work)
 
@@ -183,7 +183,7 @@ def install(application: _Code, directory: DirectoryOption = DEFAULT_DIRECTORY, 
     else:
         print(f"{code.name} {code.digest.hex()} is installed on {', '.join(nodes)}")
     if code.replaces:
-        say(f"warning: from the next start, it runs in place of {code.replaces.hex()}")
+        echo(f"warning: from the next start, it runs in place of {code.replaces.hex()}")
 
 
 @command
@@ -222,7 +222,7 @@ def upgrade(application: _Code, by: _By, sending: PlainSending) -> None:
         emit("p2pledger.application.upgrade/1", {"class": code.name, "hash": code.digest.hex(), "proposal": number})
     else:
         print(f"proposal {number} upgrades to {code.name} {code.digest.hex()}")
-        say(f"next: each member installs it, and runs: p2pledger network proposal vote {number} yes --by NAME")
+        echo(f"next: each member installs it, and runs: p2pledger network proposal vote {number} yes --by NAME")
 
 
 def _with_ledger(directory: Path, node: str, member: str, work: Callable[[Ledger], Awaitable[_T]]) -> _T:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, echo, emit, table
 from p2pledger.cli.programs.shared import ProgramArgument
 from p2pledger.cli.shared.views import Query, state_of
 from p2pledger.primitives.errors import InvalidInput
@@ -55,7 +55,7 @@ def new(
     write_new_outputs(files)
     for path in files:
         print(path)
-    say(f"next: pytest {path}")
+    echo(f"next: pytest {path}")
 
 
 @command
@@ -77,11 +77,11 @@ def verify(
     from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
 
-    async def ask(client: Queries, names: Names) -> tuple[Verification, Viewed[ProgramLine]]:
+    async def fetch(client: Queries, names: Names) -> tuple[Verification, Viewed[ProgramLine]]:
         line = await client.view(ProgramLine, "program", (await resolve_program(client, names, program)).program)
         return await verify_source(client, names, line.statement, file or ""), line
 
-    (found, viewed), _ = query.read(ask)
+    (found, viewed), _ = query.read(fetch)
     if query.as_json:
         values = {"ok": found.ok, "differences": found.differences, "arguments": to_json_value(found.arguments)}
         emit("p2pledger.program_verification/1", {**state_of(viewed), **values, "warnings": found.warnings})

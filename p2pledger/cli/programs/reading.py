@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from p2pledger.cli.options import Common, Target
-from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id, table
+from p2pledger.cli.output import command, echo, emit, list_command, print_list, short_id, table
 from p2pledger.cli.programs.shared import (
     AllowOption,
     CallerOption,
@@ -19,14 +19,14 @@ from p2pledger.cli.programs.shared import (
     arguments_of,
     events_plain,
     now_ms,
-    tell_simulation,
+    print_simulation,
 )
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     AtOption,
     CurrentQuery,
     Query,
-    emit_statement,
+    emit_response,
     plain_of,
     read_view,
     state_of,
@@ -49,7 +49,7 @@ _SinceOption = Annotated[int, typer.Option("--since", min=0, metavar="HEIGHT", h
 _OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only the calls of this party or account.")]
 
 
-def _read(target: Target, who: str, ask: Callable[[Queries, Names], Awaitable[_T]], at: str = "") -> _T:
+def _read(target: Target, who: str, query: Callable[[Queries, Names], Awaitable[_T]], at: str = "") -> _T:
     """Run a query as ``who`` if its key is in the directory, and otherwise as the default reader.
 
     A call can thus be simulated for a caller whose key is elsewhere.
@@ -57,7 +57,7 @@ def _read(target: Target, who: str, ask: Callable[[Queries, Names], Awaitable[_T
     from p2pledger.client.access.remote import RemoteNetwork
 
     return read_view(
-        target.directory, target.node, ask, RemoteNetwork(target.directory).member_if_local(who) if who else "", at=at
+        target.directory, target.node, query, RemoteNetwork(target.directory).member_if_local(who) if who else "", at=at
     )[0]
 
 
@@ -79,7 +79,7 @@ def programs(
 
     answer, names = query.read(lambda client, names: fetch_programs(client, names, who))
     if query.as_json:
-        emit_statement("programs", answer)
+        emit_response("programs", answer)
         return
     print_list(
         answer.statement.lines,
@@ -109,13 +109,13 @@ def show(
     from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
 
-    async def ask(client: Queries, names: Names) -> tuple[Program, Viewed[ProgramLine]]:
+    async def query(client: Queries, names: Names) -> tuple[Program, Viewed[ProgramLine]]:
         opened = await _opened(client, names, program, who, 0 if at else now_ms(common.directory))
         line = await client.view(ProgramLine, "program", opened.line.program)
         caller = account_named_by(names, who) if who else b""
         return await describe_program(client, replace(opened, line=line.statement), caller), line
 
-    found, viewed = _read(common, who, ask, at)
+    found, viewed = _read(common, who, query, at)
     if common.as_json:
         emit("p2pledger.program/1", {**state_of(viewed), **asdict(replace(found, state=to_json_value(found.state)))})
     elif source:
@@ -152,13 +152,13 @@ def read(
     from p2pledger.client.api.code import program_calls
     from p2pledger.client.programs.values import to_json_value, value_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[Any]:
+    async def query(client: Queries, names: Names) -> Viewed[Any]:
         terms = 0 if at else now_ms(common.directory), who, program, function, values or ()
         return await program_calls.read_with_height(
             client, await program_calls.prepare_call(client, names, *terms, arrange=arguments_of)
         )
 
-    result = _read(common, who, ask, at)
+    result = _read(common, who, query, at)
     if common.as_json:
         emit("p2pledger.program_read/1", {**state_of(result), "result": to_json_value(result.statement)})
     else:
@@ -168,11 +168,11 @@ def read(
 def _runs(program: str, caller: str, since: int, query: Query) -> list[Run]:
     from p2pledger.client.api.code.program_history import fetch_runs
 
-    async def ask(client: Queries, names: Names) -> list[Run]:
+    async def fetch(client: Queries, names: Names) -> list[Run]:
         opened = await _opened(client, names, program, query.reader)
         return await fetch_runs(client, opened, account_named_by(names, caller) if caller else b"", since)
 
-    return query.read(ask)[0]
+    return query.read(fetch)[0]
 
 
 @list_command
@@ -246,7 +246,7 @@ def trace(
         hint = "Give a function and its caller (--as), or only --run"
         raise InvalidInput("it is not clear which call to trace", hint=hint, code="usage")
 
-    async def ask(client: Queries, names: Names) -> Simulation:
+    async def query(client: Queries, names: Names) -> Simulation:
         if run:
             return await trace_past_run(client, await _opened(client, names, program, who), run)
         terms = now_ms(common.directory), who, program, function, values or (), allow or (), gas
@@ -254,7 +254,7 @@ def trace(
             client, await prepare_call(client, names, *terms, arrange=arguments_of), traces=True
         )
 
-    found = _read(common, who, ask)
+    found = _read(common, who, query)
     listed = [
         (each.depth, each.pc, each.name, each.gas, [f"{int.from_bytes(word, 'big'):#x}" for word in each.stack])
         for each in (found.steps if steps or not found.lines else ())
@@ -266,6 +266,6 @@ def trace(
         rows = [(each.line, f"{each.gas:,}", each.text) for each in found.lines]
         print(table(("line", "gas", "source"), rows, right=("line", "gas")))
     if found.is_cut:
-        say(f"The trace ends after {len(found.steps):,} instructions. The run has more.")
+        echo(f"The trace ends after {len(found.steps):,} instructions. The run has more.")
     more = {"lines": plain_of(found.lines), "steps": [dict(zip(titles, each, strict=True)) for each in listed]}
-    tell_simulation(found, as_json=common.as_json, **more, is_cut=found.is_cut)
+    print_simulation(found, as_json=common.as_json, **more, is_cut=found.is_cut)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, NodeOption, SignerArgument
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.programs.shared import (
     AllowOption,
     FunctionArgument,
@@ -19,11 +19,11 @@ from p2pledger.cli.programs.shared import (
     arguments_of,
     now_ms,
     print_run,
+    print_simulation,
     run_plain,
-    tell_simulation,
 )
 from p2pledger.cli.shared.approvals import request_approval
-from p2pledger.cli.shared.draft_output import tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import print_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.sending import Sending, TimeoutOption, find_repeated, finish, refuse_simulated_draft, with_key
 from p2pledger.cli.shared.views import read_view
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.code.program_calls import PreparedCall
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _Source = Annotated[Path, typer.Argument(metavar="FILE", help="The Vyper source.")]
 
@@ -74,12 +74,12 @@ def _send(
                 if not (repeat := await find_repeated(client, remote, sending.once, request, who)):
                     raise
                 values = {**repeat.values, "is_result_omitted": True}
-                return lambda: emit("p2pledger.program_call/1", values) if sending.as_json else repeat.tell()
+                return lambda: emit("p2pledger.program_call/1", values) if sending.as_json else repeat.print_outcome()
             if prepared.warning:
-                say(f"Warning: {prepared.warning}")
+                echo(f"Warning: {prepared.warning}")
             if sending.simulate:
                 found = await simulate_with_details(client, prepared, traces=False)
-                return lambda: tell_simulation(found, as_json=sending.as_json)
+                return lambda: print_simulation(found, as_json=sending.as_json)
             if sending.draft is not None:
                 return await _drafted(sending, client, prepared, sending.draft)
             return await _sent(sending, client, prepared, remote, request)
@@ -93,8 +93,8 @@ async def _drafted(sending: Sending, client: Client, prepared: PreparedCall, pat
         client, first, prepared.coder.names, path, prepared.operation.by, sending.max_fee, sending.once
     )
     if later:
-        say("The files do not fit the draft. Publish them afterwards, with 'p2pledger program publish'")
-    return lambda: tell_draft(draft, path, as_json=sending.as_json)
+        echo("The files do not fit the draft. Publish them afterwards, with 'p2pledger program publish'")
+    return lambda: print_draft(draft, path, as_json=sending.as_json)
 
 
 async def _sent(
@@ -108,7 +108,7 @@ async def _sent(
     operation, names = prepared.operation, prepared.coder.names
     first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
     if not isinstance(operation, WakeProgram):
-        say(f"{escape_invisible(prepared.name)} may take {allowances_text(operation, names)}")
+        echo(f"{escape_invisible(prepared.name)} may take {allowances_text(operation, names)}")
     payer, keys = await find_payer_and_keys(client, [operation], remote.consortium.member_keys.values(), names)
     expected, transaction = (
         await forecast_run(client, prepared),
@@ -120,25 +120,27 @@ async def _sent(
         transaction = await client.draft(files, payer, max_fee=sending.max_fee)
         transaction = await with_key(client, transaction, sending.once and f"{sending.once} file {number}")
         if (await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)).code:
-            say("The files were refused. Publish them with 'p2pledger program publish'")
+            echo("The files were refused. Publish them with 'p2pledger program publish'")
             is_published = False
     plain = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, ending.rule)
     outcome = await outcome_of(client, prepared, plain, expected)
 
-    def tell() -> None:
+    def report() -> None:
         if sending.as_json:
             values = {"program": prepared.program.hex(), **ending.values, **run_plain(outcome)}
             more = {"is_result_omitted": outcome.is_result_omitted, "warnings": outcome.warnings}
             emit("p2pledger.program_call/1", {**values, **more})
         else:
-            ending.tell(operation="program", made=prepared.program.hex() * isinstance(operation, DeployProgram))
+            ending.print_outcome(
+                operation="program", made=prepared.program.hex() * isinstance(operation, DeployProgram)
+            )
             print_run(outcome)
             if outcome.is_result_omitted or outcome.events is None:
-                say("The receipt does not hold all of the result and the events, and no index has them")
+                echo("The receipt does not hold all of the result and the events, and no index has them")
         if ending.code or not is_published:
             raise SystemExit(1)
 
-    return tell
+    return report
 
 
 @command

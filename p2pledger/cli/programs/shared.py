@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.display import escape_invisible
@@ -89,22 +89,22 @@ def print_run(run: Simulation | ProgramOutcome) -> None:
     for event in run.events or ():
         print(f"event  {event}")
     if run.failure is not None:
-        _say_failure(run.failure, run.rule)
+        _print_failure(run.failure, run.rule)
     if run.gas_used:
         print(f"gas  {run.gas_used:,}")
 
 
-def _say_failure(failure: Failure, rule: str) -> None:
+def _print_failure(failure: Failure, rule: str) -> None:
     if failure.reason != rule:
-        say(f"  error: {failure.reason}")
-    say(f"  where: {failure.where}")
+        echo(f"  error: {failure.reason}")
+    echo(f"  where: {failure.where}")
     if failure.hint:
-        say(f"  next:  {failure.hint}")
+        echo(f"  next:  {failure.hint}")
 
 
-def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
+def print_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
     """Print the result of a simulated call. Exit with code 1 if the call fails."""
-    from p2pledger.cli.output import emit, say_refusal
+    from p2pledger.cli.output import emit, print_refusal
     from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.reasons import Reason
 
@@ -129,7 +129,7 @@ def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
                 f"to {escape_invisible(each.target)}"
             )
         if not found.ok:
-            say_refusal(found.code, found.rule)
+            print_refusal(found.code, found.rule)
         print_run(found)
     if not found.ok:
         raise SystemExit(1)

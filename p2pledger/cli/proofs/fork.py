@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationsOption, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table
-from p2pledger.cli.shared.views import PublicQuery, emit_statement, plain_of
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_rows, short_id, table
+from p2pledger.cli.shared.views import PublicQuery, emit_response, plain_of
 from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ def show(
         for line in forks:
             for identifier in line.reverted:
                 print(f"reverted   {identifier.hex()}  by the change at height {line.height}")
-    say(f"{name} remembers {counted(len(forks), 'reorganisation')} since it was started")
+    echo(f"{name} remembers {counted(len(forks), 'reorganisation')} since it was started")
 
 
 @app.command()
@@ -112,14 +112,14 @@ def evidence(query: PublicQuery) -> None:
     \b
     Example: p2pledger network fork evidence
     """
-    answer, _ = query.read(lambda asked, names: fetch_all_pages(asked.evidence))
+    answer, _ = query.read(lambda requested, names: fetch_all_pages(requested.evidence))
     found = answer.statement
     if query.as_json:
-        emit_statement("fork.evidence", answer, found)
+        emit_response("fork.evidence", answer, found)
         return
     rows = [(one.name, one.kind, one.epoch, one.view, one.reported_height, one.key.hex()) for one in found.lines]
     print_rows(("validator", "signed two", ">epoch", ">view", ">reported at", "key"), rows, is_quiet=True)
-    say(f"{counted(len(found.lines), 'report')} of double signing at height {answer.height}")
+    echo(f"{counted(len(found.lines), 'report')} of double signing at height {answer.height}")
 
 
 @app.command()
@@ -187,6 +187,6 @@ def _print_fork(found: Divergence) -> None:
         if rows:
             print(f"\n{table(titles, rows, right=('epoch', 'view', 'holds on A', 'holds on B'))}")
     if signers:
-        say("--json has the two statements of each validator, for: p2pledger network validators report")
+        echo("--json has the two statements of each validator, for: p2pledger network validators report")
     else:
-        say("these two stores contain no evidence of equivocation")
+        echo("these two stores contain no evidence of equivocation")

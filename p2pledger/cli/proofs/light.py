@@ -12,7 +12,7 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit
-from p2pledger.cli.proofs.proof import holding_values, tell_holding
+from p2pledger.cli.proofs.proof import holding_values, print_holding
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 if TYPE_CHECKING:
@@ -64,10 +64,10 @@ def header(
     from p2pledger.engine.ledger.finality import validators_of
     from p2pledger.primitives.text.dates import time_text
 
-    async def ask(light: LightClient, client: Client) -> Header:
+    async def query(light: LightClient, client: Client) -> Header:
         return await light.sync(client) if height is None else (await light.header(client, height)).header
 
-    light, found = _run(ask, directory, node, genesis, key, state, trusted_block)
+    light, found = _run(query, directory, node, genesis, key, state, trusted_block)
     names = [seat.name for seat in validators_of(found, light.validators.genesis, light.validators).members]
     changes = [each.epoch for each in light.validators.changes[1:] if each.epoch <= found.epoch]
     if as_json:
@@ -118,12 +118,12 @@ def holding(
         emit("p2pledger.light.holding/1", {**holding_values(found), "time_ms": time_ms})
         return
     print(f"{who} holds {asset} ({found.name})")
-    tell_holding(found)
+    print_holding(found)
     print(f"  signed by {', '.join(found.finality.signers)}, {time_text(time_ms)}")
 
 
 def _run(
-    ask: Callable[[LightClient, Client], Awaitable[_T]],
+    query: Callable[[LightClient, Client], Awaitable[_T]],
     directory: Path,
     node: str,
     genesis: Path | None,
@@ -141,7 +141,7 @@ def _run(
     async def run() -> _T:
         async with connecting as client:
             try:
-                return await ask(light, client)
+                return await query(light, client)
             except PeerFault as fault:
                 fault.where = f"the answer of node {client.node.name}, key {client.node.node_key.hex()}"
                 fault.hint = "Do not rely on this node; ask another one"

@@ -16,7 +16,7 @@ from p2pledger.cli.options import (
     JsonOption,
     NodeOption,
 )
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.proofs.certificate import checked, format_signers, read_proof, signer_fields
 from p2pledger.cli.shared.views import LookOption, read_view
 from p2pledger.primitives.errors import InvalidInput
@@ -78,7 +78,7 @@ def holdings(
         emit("p2pledger.proof.holdings/1", {"file": str(out), "bytes": len(data), **holding_values(found)})
     else:
         print(f"{out}: {len(data):,} bytes prove what {who} holds of {asset} at height {found.height}")
-        tell_holding(found)
+        print_holding(found)
 
 
 @app.command()
@@ -107,18 +107,18 @@ def record(
     from p2pledger.primitives.notation.parser import parse_field
     from p2pledger.primitives.schema.fields import Account
 
-    async def ask(client: Queries, names: Names) -> tuple[bytes, ProvedRecord]:
+    async def query(client: Queries, names: Names) -> tuple[bytes, ProvedRecord]:
         maker = parse_field(Account("by"), by, names) if by else b""
         data = await fetch_record_proof(client, await resolve_retired_record(client, names, what, by=maker))
         return data, check_record(data, client.genesis.hash)
 
-    (data, found), names = read_view(directory, node, ask, reader)
+    (data, found), names = read_view(directory, node, query, reader)
     if out is not None:
         write_output(out, data)
-    _tell_record("p2pledger.proof.record/1", found, {"file": out and str(out)}, as_json, names)
+    _print_record("p2pledger.proof.record/1", found, {"file": out and str(out)}, as_json, names)
 
 
-def _tell_record(
+def _print_record(
     schema: str, found: ProvedRecord, about: dict[str, Any], as_json: bool, names: Names | None = None
 ) -> None:
     from dataclasses import asdict
@@ -150,7 +150,7 @@ def _tell_record(
             print(escape_invisible(f"{indent}  {values}"))
     print(f"signed by {format_signers(finality)}")
     print(f"genesis {finality.genesis_hash.hex()}")
-    say("Amounts are in smallest units: 10050 is 100.50 of a currency with two decimals.")
+    echo("Amounts are in smallest units: 10050 is 100.50 of a currency with two decimals.")
 
 
 @app.command("verify")
@@ -182,9 +182,9 @@ def verify_proof(
             raise InvalidInput(f"{path} proves a record, not a holding", hint="Leave out --amount", code="usage")
         proved = checked(path, lambda data: check_record(data, known), "p2pledger.proof.verify/1", as_json)
         about = {"file": str(path), "ok": True, "genesis_known": known is not None}
-        _tell_record("p2pledger.proof.verify/1", proved, about, as_json)
+        _print_record("p2pledger.proof.verify/1", proved, about, as_json)
         if known is None:
-            say("The genesis is NOT CHECKED: anybody can make a network. Give --genesis.")
+            echo("The genesis is NOT CHECKED: anybody can make a network. Give --genesis.")
         return
     found = checked(path, lambda data: check_holding(data, known), "p2pledger.proof.verify/1", as_json)
     asset = asset_text(found.asset)
@@ -205,18 +205,18 @@ def verify_proof(
         )
     else:
         print(f"{found.account.hex()} holds {asset} ({found.name})")
-        tell_holding(found)
+        print_holding(found)
         if amount:
             print(f"  {amount} {asset}: {'unencumbered' if ok else 'NOT unencumbered: ' + found.why_not(units)}")
         how = "as known here" if known is not None else "compare it with the one that you know"
         print(f"  signed by {format_signers(found.finality)}")
         print(f"  genesis {found.finality.genesis_hash.hex()} ({how})")
-        say("The proof holds as of that block. Lock the units if they must stay available.")
+        echo("The proof holds as of that block. Lock the units if they must stay available.")
     if not ok:
         raise SystemExit(1)
 
 
-def tell_holding(found: ProvedHolding) -> None:
+def print_holding(found: ProvedHolding) -> None:
     from p2pledger.primitives.text.amounts import amount_text
 
     free, encumbered = amount_text(found.free, found.decimals), amount_text(found.encumbered, found.decimals)

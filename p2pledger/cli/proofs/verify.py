@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, AcceptBlockOption, ApplicationsOption, DirectoryOption, JsonOption
-from p2pledger.cli.output import command, emit, say, table
+from p2pledger.cli.output import command, echo, emit, table
 
 if TYPE_CHECKING:
     from p2pledger.engine.ledger.finality import TrustedGenesis
@@ -113,11 +113,11 @@ def verify(
         for audit in sound:
             if audit.executed_from > 1:
                 kept = f"{audit.name} keeps blocks from height {audit.first_height} on"
-                say(f"  {kept}; executed from height {audit.executed_from}, on a proved snapshot")
+                echo(f"  {kept}; executed from height {audit.executed_from}, on a proved snapshot")
         for finding in findings:
-            say(f"  {finding}")
+            echo(f"  {finding}")
         if any(verdict_of(audit) == "DAMAGED" for audit in audits):
-            say(f"next: {DAMAGE_HINT}")
+            echo(f"next: {DAMAGE_HINT}")
     if findings:
         raise SystemExit(1)
 
@@ -137,7 +137,7 @@ def known_genesis(text: str, directory: Path, accepted: list[str] | None = None)
     genesis = None if text or not (directory / GENESIS_FILE).is_file() else load_genesis(directory)
     if genesis is not None and genesis.engine == "simplex":
         blocks = frozenset(map(parse_trusted_block, accepted or ()))
-        return load_trust_anchor(directory, genesis, lambda sentence: say(f"warning: {sentence}"), blocks)
+        return load_trust_anchor(directory, genesis, lambda sentence: echo(f"warning: {sentence}"), blocks)
     if accepted:
         raise InvalidInput("--accept-block needs the directory of a simplex network, and no genesis hash", code="usage")
     return genesis or known_hash(text, directory)

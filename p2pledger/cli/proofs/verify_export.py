@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import emit, say, table
+from p2pledger.cli.output import echo, emit, table
 from p2pledger.oversight.verification.exports import audit_export
 
 if TYPE_CHECKING:
@@ -27,8 +27,8 @@ def check_export(out: Path, known: TrustedGenesis, *, as_json: bool) -> None:
         lines = [(each["file"], "proved" if each["ok"] else "NOT PROVED", each["sentence"]) for each in verdicts]
         print(table(("file", "verdict", ""), lines))
     if genesis_hash:
-        say(f"genesis {genesis_hash.hex()} ({'as known here' if known else 'compare it with the one that you know'})")
+        echo(f"genesis {genesis_hash.hex()} ({'as known here' if known else 'compare it with the one that you know'})")
     if not found.is_signed:
-        say(f"this engine has no finality certificates: compare block {block} of height {found.height} with a node")
+        echo(f"this engine has no finality certificates: compare block {block} of height {found.height} with a node")
     if not ok:
         raise SystemExit(1)

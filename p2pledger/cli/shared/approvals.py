@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.output import emit, say
+from p2pledger.cli.output import echo, emit
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.risks import warn
 from p2pledger.cli.shared.views import plain_of
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.approvals import ApprovalQueue, ApprovalRequest
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _T = TypeVar("_T")
 
@@ -116,4 +116,4 @@ def print_request(request: ApprovalRequest, as_json: bool, *, steps: bool = True
             print(f"REFUSED  {line['number']}. {line['text']}\n         {line['refusal']}")
     if request.steps:
         who = "a colleague runs" if request.status == "waiting" else "to execute the pending steps, run"
-        say(f"next: {who} p2pledger account approval approve {request.id.hex()}")
+        echo(f"next: {who} p2pledger account approval approve {request.id.hex()}")

@@ -12,7 +12,7 @@ from typing import Any
 
 import trio
 
-from p2pledger.cli.output import root_cause, say
+from p2pledger.cli.output import echo, root_cause
 from p2pledger.engine.server.hosting.children import module_command, start_child
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
@@ -34,8 +34,10 @@ def start_detached(arguments: Sequence[str], log: Path) -> None:
     if not answer.get("ok"):
         process.wait()
     if "error" in answer:
-        told = answer["error"]
-        error = P2PLedgerError(told["what"], where=told["where"], why=told["why"], hint=told["hint"], code=told["code"])
+        reported = answer["error"]
+        error = P2PLedgerError(
+            reported["what"], where=reported["where"], why=reported["why"], hint=reported["hint"], code=reported["code"]
+        )
         error.exit_code = int(answer["exit_code"])
         raise error
     if not line:
@@ -49,7 +51,7 @@ def start_detached(arguments: Sequence[str], log: Path) -> None:
 def report_ready(ready_fd: int) -> None:
     """Tell the starting process that the network runs; without one (-1), tell the user."""
     if ready_fd < 0:
-        say("Running. Ctrl-C ends it.")
+        echo("Running. Ctrl-C ends it.")
     _report(ready_fd, {"ok": True})
 
 
@@ -60,10 +62,16 @@ def run_reporting(run: Callable[[], Awaitable[str]], ready_fd: int) -> None:
     except BaseException as error:
         cause = root_cause(error)
         if isinstance(cause, P2PLedgerError):
-            told = {"code": cause.code, "what": cause.what, "where": cause.where, "why": cause.why, "hint": cause.hint}
-            _report(ready_fd, {"error": told, "exit_code": cause.exit_code})
+            values = {
+                "code": cause.code,
+                "what": cause.what,
+                "where": cause.where,
+                "why": cause.why,
+                "hint": cause.hint,
+            }
+            _report(ready_fd, {"error": values, "exit_code": cause.exit_code})
         raise
-    say("ended")
+    echo("ended")
     if ended == "SIGINT":
         raise SystemExit(130)
 

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import emit, say
+from p2pledger.cli.output import echo, emit
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 DraftOption = Annotated[
@@ -39,7 +39,7 @@ async def write_draft(
     return draft
 
 
-def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str] = ()) -> None:
+def print_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str] = ()) -> None:
     """Print a draft's contents and the next step, if possible for one of the ``local`` members."""
     from p2pledger.client.api.checks.order_disclosure import restrictive_orders
     from p2pledger.client.api.drafting.drafts import posted_drafts_signed_by
@@ -48,29 +48,29 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str]
     agreed = {identifier.hex(): operations for identifier, _, operations in posted_drafts_signed_by(draft)}
     if as_json:
         operations = operations_plain(body.operations, draft.names)
-        told = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
-        told["signed_keys"] = sorted(key.hex() for key in draft.signatures)
+        values = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
+        values["signed_keys"] = sorted(key.hex() for key in draft.signatures)
         if agreed:
-            told["agrees_to"] = {key: operations_plain(each, draft.names) or None for key, each in agreed.items()}
-        emit("p2pledger.draft/1", {**told, "operations": operations, "missing": list(draft.missing)})
+            values["agrees_to"] = {key: operations_plain(each, draft.names) or None for key, each in agreed.items()}
+        emit("p2pledger.draft/1", {**values, "operations": operations, "missing": list(draft.missing)})
         return
     print(draft.text())
     for each in (body.operations, *agreed.values()):
         print_term_sheets(each, draft.names)
     signer = min(draft.missing, key=lambda name: name not in local, default="")
     left = f"sign {path} {signer}" if draft.missing else f"send {path}"
-    say(f"next: p2pledger draft {left}")
+    echo(f"next: p2pledger draft {left}")
     if len(draft.missing) > 1 and restrictive_orders(body.operations):
-        say("  then give the file to the other signers: the order's target may be able to read a posted draft")
+        echo("  then give the file to the other signers: the order's target may be able to read a posted draft")
     elif len(draft.missing) > 1 and not draft.signatures:
-        say(f"  or: p2pledger draft post {path} --by {signer}")
+        echo(f"  or: p2pledger draft post {path} --by {signer}")
 
 
 def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
     """Convert operations to JSON values."""
     from p2pledger.primitives.market.drafts import without_stamp
     from p2pledger.primitives.notation.operations import format_operation_fields
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
     return [
         {"operation": operation_name(type(one)), "fields": format_operation_fields(one, names)}

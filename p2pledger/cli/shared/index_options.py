@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.marks import note, stale_field
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 from p2pledger.cli.shared.local_node import check_current, ends_earlier, reader_key
 from p2pledger.primitives.errors import InvalidInput
 
@@ -39,7 +39,7 @@ MemoryOption = Annotated[
 ]
 
 _CATCH_UP: Final = "Let its node run, and ask again"
-_PATIENCE_S: Final = 10.0
+_TIMEOUT_S: Final = 10.0
 """How long to wait for an index that is starting or lagging, so that a user sees a trade that was just made."""
 
 
@@ -70,17 +70,17 @@ def selected(
 
     load_genesis(directory)  # It says best that there is no cluster.
     folder = folder_of(directory, node)
-    with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
+    with closing(Past.wait_beside(folder, _TIMEOUT_S)) as past:
         is_of_the_present = not is_followed and not ends_earlier(past, last)
         if is_of_the_present:
             check_current(folder, past)
-        final = past.catch_up(_PATIENCE_S)
+        final = past.catch_up(_TIMEOUT_S)
         newest = past.index.height
         if newest < final:
             behind = f"the index has only reached height {newest} of {final}"
             if must_be_current:
                 raise InvalidInput(behind, hint=_CATCH_UP, code="index_behind")
-            say(f"{behind}; it catches up while its node runs")
+            echo(f"{behind}; it catches up while its node runs")
             if is_of_the_present:
                 note(Staleness(folder.name, "index_behind", newest))
         books, key = Books(past.index.at(newest)), reader_key(directory, past, reader) if reader else b""
@@ -93,7 +93,7 @@ def selected(
                 f"--from {first} is after --to {last}", why=f"these are heights {start} and {end}", code="usage"
             )
         if start > end:
-            say(f"there is no block from {first} on; the last one has height {end}")
+            echo(f"there is no block from {first} on; the last one has height {end}")
         yield folder, Source(past, Selection(start, end, named, account, key, reader))
 
 
@@ -117,9 +117,9 @@ def _last(past: Past, text: str, register: bytes, final: int) -> int:
     kind, number = parse_moment(text)
     found = _moment(past, kind, number, register, final)
     if kind == "height" and number > found.height:
-        say(f"height {number} is not final yet; showing the newest final height, {found.height}")
+        echo(f"height {number} is not final yet; showing the newest final height, {found.height}")
     elif kind != "height" and found.asked_ms < found.time_ms:
-        say(f"{text} is before the first block; that one answers")
+        echo(f"{text} is before the first block; that one answers")
     return found.height
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2pledger.cli.marks import note
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 
 if TYPE_CHECKING:
     from p2pledger.market.index.past import Past
@@ -32,7 +32,7 @@ def reader_key(directory: Path, past: Past, reader: str) -> bytes:
     for key in keys:
         if not past.reader(key, reader).is_withdrawn:
             return key
-    say(f"warning: the key of {reader} here does not sign for it, and lacks its rights")
+    echo(f"warning: the key of {reader} here does not sign for it, and lacks its rights")
     return keys[0]
 
 
@@ -69,7 +69,7 @@ def check_current(folder: Path, past: Past) -> None:
 
     config, keypair = load_config(folder), load_keypair(folder)
 
-    async def ask() -> int | None:
+    async def query() -> int | None:
         for place in places_of(config, keypair.public_key):
             with trio.move_on_after(FAILOVER_TIMEOUT_S + 2 * SILENCE_TIMEOUT_S):
                 try:
@@ -86,7 +86,7 @@ def check_current(folder: Path, past: Past) -> None:
     would_prompt = (
         type(keypair) is not Keypair and not keypair.is_external and not passphrase_from_environment(folder / KEY_FILE)
     )
-    height = None if would_prompt else trio.run(ask)
+    height = None if would_prompt else trio.run(query)
     if height is None:
         note(
             Staleness(config.name, "unchecked" if would_prompt else "unreachable", past.finals.newest_durable_height())

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 _CARD_PATH: Final = r"[^\s,]+\.toml(?![^\s,:])"
@@ -41,7 +41,7 @@ async def known_names(
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         # A faulty validator and one that lags could hide a new one.
         decimals = {**dict.fromkeys(referenced_assets(operation, texts), 0), **decimals}
-    return replace(with_first_names(names, members_of(remote)), decimals=decimals, say=say)
+    return replace(with_first_names(names, members_of(remote)), decimals=decimals, echo=echo)
 
 
 def account_named_by(names: Names, who: str) -> bytes:
@@ -101,7 +101,7 @@ async def with_key_names(client: Client, operation: Operation, *, names: Mapping
     key_names = tuple(KeyName(*each) for each in names.items())
     if fault := find_name_fault(key_names):
         raise InvalidInput("the cards' names cannot be used", why=fault, hint="Give --key-names", code="bad_field")
-    say(f"this publishes names in the ledger's blocks, for ever: {', '.join(names.values())}")
+    echo(f"this publishes names in the ledger's blocks, for ever: {', '.join(names.values())}")
     return replace(operation, key_names=key_names)
 
 

@@ -16,7 +16,7 @@ import typer
 
 from p2pledger.cli.marks import stale_field
 from p2pledger.cli.options import CsvOption, JsonOption, Target
-from p2pledger.cli.output import one_format, print_csv, say, table
+from p2pledger.cli.output import echo, one_format, print_csv, table
 from p2pledger.cli.shared.local_node import check_current, ends_earlier, reader_key
 from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import P2PLedgerError
@@ -38,7 +38,7 @@ ToOption = Annotated[
 
 _PAGE: Final = 1_000
 """The number of table lines after which the heading is repeated. Only so many are in memory at once."""
-_PATIENCE_S: Final = 10.0
+_TIMEOUT_S: Final = 10.0
 """How long to wait for an index that is starting or lagging."""
 
 
@@ -83,10 +83,10 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
 
     load_genesis(directory)  # Its error says that there is no cluster.
     folder = folder_of(directory, node)
-    with closing(Past.wait_beside(folder, _PATIENCE_S)) as past:
+    with closing(Past.wait_beside(folder, _TIMEOUT_S)) as past:
         if not ends_earlier(past, last):
             check_current(folder, past)
-        final = past.catch_up(_PATIENCE_S)
+        final = past.catch_up(_TIMEOUT_S)
         reached = past.index.height
         after, height = period_of(past, first, last) if reached >= 0 else (0, reached)
         if reached <= height < final:  # The period may go on in blocks that the index lacks.
@@ -98,7 +98,7 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
         read = reading_at(past, height, past.reader(key, member))
         since = f"after height {after}, " if first else ""
         whose = "" if read.scope.reads_all else f"; only what {member} may read"
-        say(f"{since}up to height {height}, {time_text(read.block.time_ms)}{whose}")
+        echo(f"{since}up to height {height}, {time_text(read.block.time_ms)}{whose}")
         yield Source(past, read, after)
 
 
@@ -155,7 +155,7 @@ def print_lines(
         print(table(titles, ([each if isinstance(each, str) else f"{each:,f}" for each in row] for row in page), right))
         is_empty = False
     if is_empty:
-        say("there is nothing to list")
+        echo("there is nothing to list")
 
 
 def _cell(value: Any, name: str, *, is_short: bool) -> str | Decimal:

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.output import say
+from p2pledger.cli.output import echo
 
 AcceptRiskOption = Annotated[
     bool,
@@ -41,4 +41,4 @@ def risk_scope(is_accepted: bool) -> AbstractContextManager[None]:
 def warn(risk: str) -> None:
     from p2pledger.primitives.text.display import escape_invisible
 
-    say(f"warning: {escape_invisible(risk)}")
+    echo(f"warning: {escape_invisible(risk)}")

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import JsonOption, KeyOption, Only, Target
-from p2pledger.cli.output import emit, lacks_text, say, say_refusal
+from p2pledger.cli.output import echo, emit, lacks_text, print_refusal
 from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
-from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import DraftOption, print_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
 from p2pledger.cli.shared.waiting import print_waits, waits_for
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.responses.queries import SimulationAnswer
     from p2pledger.primitives.responses.views import ShortLine
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 SimulateOption = Annotated[
@@ -171,7 +171,7 @@ class Ending:
 
         return None if self.code == 0 or self.operation == WHOLE_TRANSACTION else self.operation
 
-    def tell(self, *, operation: str = "", made: str = "") -> None:
+    def print_outcome(self, *, operation: str = "", made: str = "") -> None:
         """Print the outcome in one line, and explain a refusal. A transaction with a single ``operation`` is called by
         that name; ``made`` is the identifier of the object that it created.
         """
@@ -180,21 +180,21 @@ class Ending:
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
         repeat = "the earlier transaction has settled now" if self.has_settled_now else "nothing new was done"
-        told = f"{self.id.hex()}  " + (
+        reported = f"{self.id.hex()}  " + (
             f"(a repeat: {repeat})" if self.first else f"valid until height {self.valid_until}"
         )
         if self.code == 0:
-            print(f"{good} at height {self.height}  {told}")
+            print(f"{good} at height {self.height}  {reported}")
             if made:
                 print(f"made  {made}")
             print_waits(self.waits_for)
             if self.seconds:
-                say(f"seen final after {self.seconds * 1_000:.0f} ms")
+                echo(f"seen final after {self.seconds * 1_000:.0f} ms")
         else:
             which = "" if operation or self.operation == WHOLE_TRANSACTION else f" (operation {self.operation + 1})"
-            print(f"{bad}: {Reason(self.code).title}{which}  {told}")
+            print(f"{bad}: {Reason(self.code).title}{which}  {reported}")
             lacks = [lacks_text(line, self.labels) for line in self.short]
-            say_refusal(self.code, label_assets(self.rule, self.labels.get), operation, [*lacks, *self.at_brokers])
+            print_refusal(self.code, label_assets(self.rule, self.labels.get), operation, [*lacks, *self.at_brokers])
 
 
 async def with_key(
@@ -239,7 +239,7 @@ def _report_repeat(client: Client, first: Outcome) -> Ending:
     from p2pledger.client.api.sending.idempotency import describe_old_repeat
 
     if warning := describe_old_repeat("--once", first, client.signing_clock.now_ms()):
-        say(f"warning: {warning}")
+        echo(f"warning: {warning}")
     return Ending.of_repeat(first)
 
 
@@ -287,7 +287,7 @@ async def _finish_interrupted(
     body = SignedTransaction.decode(data, limit_bytes=len(data)).transaction
     if body.network_id != client.genesis.network_id:
         return None
-    say(f"an equal command has left its transaction {body.id.hex()} undecided: finding out what became of it")
+    echo(f"an equal command has left its transaction {body.id.hex()} undecided: finding out what became of it")
     if new and new.fee_payer == body.fee_payer and digest_of(new.operations) == digest_of(body.operations):
         data = body.sign(keypairs)  # The keys may have changed. The ID does not cover the signatures.
     try:
@@ -316,7 +316,7 @@ async def _finish_interrupted(
     has_other_signer = first.code == Reason.UNAUTHORISED and new is not None and new.fee_payer != body.fee_payer
     if first.open_until and not has_other_signer:
         return await _describe(client, body, first)
-    say(f"it had no effect: {Reason(first.code).title}")
+    echo(f"it had no effect: {Reason(first.code).title}")
     return None
 
 
@@ -383,11 +383,11 @@ async def _describe(
     from p2pledger.client.api.outcomes import Outcome
     from p2pledger.client.api.reading.labels import fetch_refusal_labels
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
     simulate = not isinstance(found, Outcome)
     if isinstance(found, Outcome) and found.open_until and (note := current_command().keep_refused(found.open_until)):
-        say(note)
+        echo(note)
     at = found.operation
     refused = "" if at == WHOLE_TRANSACTION else operation_name(type(transaction.operations[at]))
     rule = refusing_rule_name(found.code, found.rule, refused)
@@ -404,10 +404,10 @@ async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine
     from p2pledger.primitives.codec import encode
 
     try:
-        told = await client.shortages([encode(operation.values()) for operation in transaction.operations])
+        reported = await client.shortages([encode(operation.values()) for operation in transaction.operations])
     except RequestFailed:
         return ()
-    return told.statement.lines
+    return reported.statement.lines
 
 
 async def _held_at_brokers(client: Client, short: Sequence[ShortLine]) -> tuple[str, ...]:
@@ -469,7 +469,7 @@ def send(
                 payer, names = remote.consortium.account(signers[0]), await known_names(client, remote)
                 return await write_draft(client, todo, names, path, payer, max_fee, once)
 
-        tell_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
+        print_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return None
 
     async def run() -> Ending:
@@ -491,7 +491,7 @@ def report_ending(ending: Ending, as_json: bool, **more: Any) -> Ending:
     if as_json:
         emit("p2pledger.tx/1", {**ending.values, "operation": ending.refused_at, **more})
     else:
-        ending.tell()
+        ending.print_outcome()
     if ending.code != 0:
         raise SystemExit(1)
     return ending

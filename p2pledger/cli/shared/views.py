@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from p2pledger.cli.options import Common, Only
-from p2pledger.cli.output import counted, emit, say, short_id, wants_csv
+from p2pledger.cli.output import counted, echo, emit, short_id, wants_csv
 from p2pledger.cli.shared.names import known_names
 from p2pledger.primitives.deferred import dataclass
 
@@ -60,10 +60,10 @@ class Query(Common):
     at: AtOption = ""
 
     def read(
-        self, ask: Callable[[Queries, Names], Awaitable[_T]], *, asset: bytes = b"", lists: str = ""
+        self, query: Callable[[Queries, Names], Awaitable[_T]], *, asset: bytes = b"", lists: str = ""
     ) -> tuple[_T, Names]:
         """Call ``read_view`` with these options."""
-        return read_view(self.directory, self.node, ask, self.reader, self.at, asset, lists)
+        return read_view(self.directory, self.node, query, self.reader, self.at, asset, lists)
 
 
 CurrentQuery = Annotated[Query, Only("directory", "node", "as_json", "reader")]
@@ -73,7 +73,7 @@ PublicQuery = Annotated[Query, Only("directory", "node", "as_json", "at")]
 
 
 @asynccontextmanager
-async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Queries]:
+async def source_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Queries]:
     """Choose the source for a query: the node for the newest state, or an index for a height, time or day.
 
     A day ends by the calendar of the register of ``asset``, where the question is about one.
@@ -86,45 +86,45 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
     async with open_historical(client, at, register=asset[12:]) as past:
         found = past.of
         if at.strip().isdecimal() and int(at) > found.height:
-            say(f"height {at} is not final yet; showing the newest final height")
+            echo(f"height {at} is not final yet; showing the newest final height")
         if 0 < found.asked_ms < found.time_ms:
-            say(f"{at} is before the first block; that one answers")
+            echo(f"{at} is before the first block; that one answers")
         day = f"; the day ended at {time_text(found.asked_ms)}, by calendar {found.calendar}" if found.calendar else ""
-        say(f"as it was after the block of height {found.height}, {time_text(found.time_ms)}{day}")
+        echo(f"as it was after the block of height {found.height}, {time_text(found.time_ms)}{day}")
         yield past
 
 
-def time_of(asked: Queries) -> dict[str, str]:
+def time_of(queries: Queries) -> dict[str, str]:
     """Return the JSON field ``time`` for a query about an earlier state; no field for the newest state."""
     from p2pledger.primitives.text.dates import time_text
 
-    return {"time": time_text(moment.time_ms)} if (moment := _moment_of(asked)) else {}
+    return {"time": time_text(moment.time_ms)} if (moment := _moment_of(queries)) else {}
 
 
-def _moment_of(asked: Queries) -> Moment | None:
+def _moment_of(queries: Queries) -> Moment | None:
     """Return the earlier moment that a query is about, or None.
 
     A query of the node avoids importing the index's client.
     """
     from p2pledger.client.api.client import Client
 
-    if isinstance(asked, Client):
+    if isinstance(queries, Client):
         return None
     from p2pledger.client.api.reading.index import Earlier
 
-    return asked.of if isinstance(asked, Earlier) else None
+    return queries.of if isinstance(queries, Earlier) else None
 
 
 def read_view(
     directory: Path,
     node: str,
-    ask: Callable[[Queries, Names], Awaitable[_T]],
+    query: Callable[[Queries, Names], Awaitable[_T]],
     reader: str = "",
     at: str = "",
     asset: bytes = b"",
     lists: str = "",
 ) -> tuple[_T, Names]:
-    """Run the query ``ask`` on a node, or on its index ``at`` a height, time or day. Return the answer and the names.
+    """Run the query ``query`` on a node, or on its index ``at`` a height, time or day. Return the answer and the names.
 
     ``lists`` names the kind of records that the answer lists, if finished ones retire from the state. The user is then
     told so, and is also told if the answer is about a retired record.
@@ -141,31 +141,31 @@ def read_view(
     async def run() -> tuple[_T, Names]:
         async with remote.connect(reader, node) as client:
             names = await known_names(client, remote)
-            async with asked_at(client, at, asset) as asked:
-                answer = await ask(asked, names)
+            async with source_at(client, at, asset) as requested:
+                answer = await query(requested, names)
                 # Only an index gives a time, and it goes back from the requested state only for a retired record.
                 if (
                     isinstance(answer, Viewed)
                     and answer.time_ms
-                    and not ((moment := _moment_of(asked)) and answer.height == moment.height)
+                    and not ((moment := _moment_of(requested)) and answer.height == moment.height)
                 ):
-                    say(
+                    echo(
                         f"This record has retired. The index shows it as it was at height {answer.height}, "
                         f"{time_text(answer.time_ms)}."
                     )
                 if lists:
-                    await _say_retirement(asked, lists)
+                    await _print_retirement(requested, lists)
                 await prefetch(client, names, answer)
                 return answer, names if wants_csv() else await names_with_labels(client, names, answer)
 
     return trio.run(run)
 
 
-async def _say_retirement(asked: Queries, lists: str) -> None:
+async def _print_retirement(queries: Queries, lists: str) -> None:
     from p2pledger.client.api.reading.retired import fetch_retention_status
 
-    if (last := await fetch_retention_status(asked)).height:
-        say(
+    if (last := await fetch_retention_status(queries)).height:
+        echo(
             f"Finished {lists} retire after {counted(last.days, 'business day')}, and are then not listed. "
             "An index still has them: give --at with an earlier day, or ask for one by its identifier."
             if last.days
@@ -186,7 +186,7 @@ def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") 
 
     line = trio.run(run)
     if line.id.hex() != text.lower():
-        say(f"{text} is {kind} {line.id.hex()}")
+        echo(f"{text} is {kind} {line.id.hex()}")
     return line
 
 
@@ -252,7 +252,7 @@ def plain_of(item: Any) -> Any:
     return shown.to_json_value(item)
 
 
-def emit_statement(what: str, answer: Viewed[Any], part: object = None, **more: Any) -> None:
+def emit_response(what: str, answer: Viewed[Any], part: object = None, **more: Any) -> None:
     """Print a response, or a ``part`` of it, as one JSON object with any additional fields."""
     emit(f"p2pledger.{what}/1", {**state_of(answer), **plain_of(part or answer.statement), **more})
 
@@ -261,5 +261,5 @@ def state_of(answer: Viewed[Any]) -> dict[str, Any]:
     """Return the JSON fields that identify an answer's state, including the time of an earlier state."""
     from p2pledger.primitives.text.dates import time_text
 
-    told = {"height": answer.height, "state_root": answer.state_root.hex()}
-    return {**told, "time": time_text(answer.time_ms)} if answer.time_ms else told
+    values = {"height": answer.height, "state_root": answer.state_root.hex()}
+    return {**values, "time": time_text(answer.time_ms)} if answer.time_ms else values

@@ -11,7 +11,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _MAX_OPERATIONS: Final = 64
 """The most operations of one transaction for which the ledger is queried."""
@@ -37,13 +37,13 @@ ALWAYS: Final[Mapping[str, str]] = {
 
 async def waits_for(client: Client, operations: Iterable[Operation]) -> tuple[str, ...]:
     """Return a phrase for each party or step that these executed operations wait for."""
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
-    phrases, asked = list[str](), 0
+    phrases, requested = list[str](), 0
     for operation in operations:
         name = operation_name(type(operation))
         phrases.append(ALWAYS.get(name, ""))
-        if name in DEPENDS and (asked := asked + 1) <= _MAX_OPERATIONS:
+        if name in DEPENDS and (requested := requested + 1) <= _MAX_OPERATIONS:
             try:
                 phrases.append(await DEPENDS[name](client, operation))
             except P2PLedgerError as error:  # The transaction is final, and must not look as if it had failed.

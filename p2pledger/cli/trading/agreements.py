@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 
-from p2pledger.cli.output import Column, command, counted, list_command, listing, print_list, print_rows, say
+from p2pledger.cli.output import Column, command, counted, echo, list_command, listing, print_list, print_rows
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import Sending
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, read_view, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, read_view, who_text
 from p2pledger.cli.trading.contract_files import (
     AssumeOption,
     FileArgument,
@@ -103,7 +103,7 @@ def agree(
 
     remote, terms = RemoteNetwork(sending.directory), read_terms(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
-        say("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
+        echo("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
     reader = remote.member_if_local(by) or remote.member_if_local(other)
     if greatest_age is None:
@@ -119,7 +119,7 @@ def agree(
     ending = sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)
     if ending and ending.first:
         identifier = ending.first.made
-    say(f"contract {identifier}, terms {terms.hash.hex()}")
+    echo(f"contract {identifier}, terms {terms.hash.hex()}")
 
 
 @command
@@ -178,11 +178,11 @@ def listed(who: WhoArgument, query: Query) -> None:
     answer, names = _contracts_of(who, query)
     lines = answer.statement.lines
     if query.as_json:
-        emit_statement("contracts", answer)
+        emit_response("contracts", answer)
         return
 
     print_list(lines, *_columns(names), is_quiet=True)
-    say(f"{counted(len(lines), 'contract')} of {who} at height {answer.height}")
+    echo(f"{counted(len(lines), 'contract')} of {who} at height {answer.height}")
 
 
 @command
@@ -203,13 +203,13 @@ def status(
 
     calendars: dict[str, BusinessDays] = {}
 
-    async def ask(client: Queries, names: Names) -> Viewed[Contracts]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Contracts]:
         calendars.update(await ledger_calendars(client))
         return await client.contract(await resolve_identifier(client, "contract", identifier))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("contracts", answer)
+        emit_response("contracts", answer)
         return
     [line] = answer.statement.lines
     terms = Terms.decode(line.terms)
@@ -221,7 +221,7 @@ def status(
         ]
         print_flows(f"Cash flows to {by} from {other}", terms, events)
     except InvalidInput as error:
-        say(f"the remaining cash flows are not known: {error}")
+        echo(f"the remaining cash flows are not known: {error}")
     print(listing([line], *_columns(names)))
 
 
@@ -292,15 +292,15 @@ def portfolio(
         months = [dict(zip(("month", "asset", "gets", "pays", "net"), row, strict=True)) for row in rows]
         fields = "date", "event", "payoff", "asset", "reference", "contract"
         more = {"flows": [dict(zip(fields, each, strict=True)) for each in payments]} if flows else {}
-        emit_statement("portfolio", answer, Contracts(accounts, tuple(found)), months=months, unknown=unknown, **more)
+        emit_response("portfolio", answer, Contracts(accounts, tuple(found)), months=months, unknown=unknown, **more)
     elif flows:
         print_rows(("date", "event", ">payoff", "(asset)", "reference", "contract"), payments, is_quiet=True)
     else:
         print_rows(("month", "(asset)", ">gets", ">pays", ">net"), rows, is_quiet=True)
     if not query.as_json:
-        say(f"{counted(len(found), 'contract')} of {who} at height {answer.height}")
+        echo(f"{counted(len(found), 'contract')} of {who} at height {answer.height}")
     for identifier, why in unknown.items():
-        say(f"left out: {identifier}: {why}")
+        echo(f"left out: {identifier}: {why}")
     if unknown:
         raise SystemExit(1)
 
@@ -348,12 +348,12 @@ def _contracts_of(
 ) -> tuple[Viewed[Contracts], Names]:
     """Return a member's contracts, and fill ``calendars`` with the ledger's calendars."""
 
-    async def ask(client: Queries, names: Names) -> Viewed[Contracts]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Contracts]:
         if calendars is not None:
             calendars.update(await ledger_calendars(client))
         return await client.contracts(account_named_by(names, who))
 
-    return query.read(ask)
+    return query.read(fetch)
 
 
 def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, BusinessDays]) -> list[Event]:
@@ -367,9 +367,9 @@ def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, Busin
     from p2pledger.primitives.market.contracts import AgreeContract
 
     terms = Terms.decode(line.terms)
-    told = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())
+    reported = replace(assumed, events=(Unplanned(line.exercised, "XD"),) if line.exercised else ())
     version = line.rules_version or AgreeContract.rules_version
-    return remaining(terms, told, calendars.get(terms.calendar), version, State.decode(line.state), line.progress)
+    return remaining(terms, reported, calendars.get(terms.calendar), version, State.decode(line.state), line.progress)
 
 
 def _month(moment: int) -> str:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from p2pledger.cli.options import Common, KeyOption, Target
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list
 from p2pledger.cli.shared.approvals import print_request, request_approval, with_queue
 from p2pledger.cli.shared.draft_output import print_term_sheets
 from p2pledger.cli.shared.names import account_named_by
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.primitives.responses.approvals import ApprovalLine
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 app = typer.Typer(help="Approve or reject what a colleague has prepared.", no_args_is_help=True)
 
@@ -65,7 +65,7 @@ def list_requests(
         ("signed by", lambda line: ", ".join(names[line.by].get(key, key.hex()[:8]) for key in line.signed)),
         ("deadline", lambda line: time_text(line.expires_ms)),
     )
-    say(f"{counted(len(lines), 'request')}; read one with: p2pledger account approval show ID")
+    echo(f"{counted(len(lines), 'request')}; read one with: p2pledger account approval show ID")
 
 
 @app.command()

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import counted, list_command, print_list, say, short_id
+from p2pledger.cli.output import counted, echo, list_command, print_list, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.views.base import Viewed
@@ -51,7 +51,7 @@ def _show(view: str, answer: Viewed[Postings], names: Names, as_json: bool) -> N
     from p2pledger.primitives.names import asset_text
 
     if as_json:
-        emit_statement(view, answer)
+        emit_response(view, answer)
         return
 
     def number(text: str) -> str:
@@ -77,4 +77,4 @@ def _show(view: str, answer: Viewed[Postings], names: Names, as_json: bool) -> N
         ("expires", lambda line: time_text(line.expires_ms)),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'posting')} at height {answer.height}")
+    echo(f"{counted(len(lines), 'posting')} at height {answer.height}")

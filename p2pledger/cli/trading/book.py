@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import counted, list_command, print_list, say, short_id, table, wants_csv
+from p2pledger.cli.output import counted, echo, list_command, print_list, short_id, table, wants_csv
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import Query, emit_response, time_text, who_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -53,7 +53,7 @@ def books(
 
     answer, names = query.read(lambda client, names: fetch_books(client, names, venue, security, symbol))
     if query.as_json:
-        emit_statement("books", answer)
+        emit_response("books", answer)
         return
     print_list(
         answer.statement.lines,
@@ -71,7 +71,7 @@ def books(
         ("+id", lambda line: line.book.hex()),
         is_quiet=True,
     )
-    say(f"{counted(len(answer.statement.lines), 'book')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'book')} at height {answer.height}")
 
 
 @list_command
@@ -86,12 +86,12 @@ def show(book: BookArgument, levels: _LevelsOption = 10, *, query: Query) -> Non
     from p2pledger.client.api.preparing.book_names import resolve_book
     from p2pledger.primitives.responses.trading import LevelLine
 
-    async def ask(client: Queries, names: Names) -> Viewed[BookDepth]:
+    async def fetch(client: Queries, names: Names) -> Viewed[BookDepth]:
         return await client.book((await resolve_book(client, names, book)).book, levels=levels)
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("book", answer)
+        emit_response("book", answer)
         return
     found = answer.statement
     _print_facts(_facts(found, names))
@@ -106,7 +106,7 @@ def show(book: BookArgument, levels: _LevelsOption = 10, *, query: Query) -> Non
         (">asks", lambda pair: pair[1].count or ""),
         is_quiet=True,
     )
-    say(f"{'' if found.bids or found.asks else 'no open orders '}at height {answer.height}")
+    echo(f"{'' if found.bids or found.asks else 'no open orders '}at height {answer.height}")
 
 
 def _print_facts(facts: Sequence[tuple[str, str]]) -> None:
@@ -164,15 +164,15 @@ def orders(
     """
     from p2pledger.client.api.preparing.book_names import fetch_trading_orders
 
-    async def ask(client: Queries, names: Names) -> Viewed[TradingOrders]:
+    async def fetch(client: Queries, names: Names) -> Viewed[TradingOrders]:
         return await fetch_trading_orders(client, names, who, book)
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("trading_orders", answer)
+        emit_response("trading_orders", answer)
         return
     _print_orders(answer.statement.lines, names)
-    say(f"{counted(len(answer.statement.lines), 'open trading order')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'open trading order')} at height {answer.height}")
 
 
 def _print_orders(lines: Sequence[TradingOrderLine], names: Names) -> None:
@@ -218,14 +218,14 @@ def order(
     """Show a trading order. One that ended before yesterday (UTC) needs an index."""
     from p2pledger.client.api.preparing.book_names import book_name, resolve_trading_order
 
-    async def ask(client: Queries, names: Names) -> Viewed[TradingOrderLine]:
+    async def fetch(client: Queries, names: Names) -> Viewed[TradingOrderLine]:
         account = account_named_by(names, by) if by else b""
         return await client.trading_order(await resolve_trading_order(client, names, order, account))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     line = answer.statement
     if query.as_json:
-        emit_statement("trading_order", answer)
+        emit_response("trading_order", answer)
     elif wants_csv():
         _print_orders([line], names)
     else:
@@ -254,7 +254,7 @@ def members(venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venu
         lambda client, names: fetch_all_pages(partial(client.traders, account_named_by(names, venue)))
     )
     if query.as_json:
-        emit_statement("traders", answer)
+        emit_response("traders", answer)
         return
     print_list(sorted(who_text(names, each) for each in answer.statement.lines), ("member", str), is_quiet=True)
-    say(f"{counted(len(answer.statement.lines), 'member')} at height {answer.height}")
+    echo(f"{counted(len(answer.statement.lines), 'member')} at height {answer.height}")

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import Common, CsvOption
-from p2pledger.cli.output import command, counted, list_command, one_format, print_csv, print_list, say, short_id
-from p2pledger.cli.shared.views import Query, ReaderOption, emit_statement, time_text
+from p2pledger.cli.output import command, counted, echo, list_command, one_format, print_csv, print_list, short_id
+from p2pledger.cli.shared.views import Query, ReaderOption, emit_response, time_text
 from p2pledger.cli.trading.book import BookArgument
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ def executions(
                 else:
                     _print_executions(page)
             if form == "table":
-                say(counted(count, "execution"))
+                echo(counted(count, "execution"))
 
     trio.run(run)
 
@@ -133,7 +133,7 @@ def trades(
 
     interval_s = _interval_s(bars, limit) if bars else None
 
-    async def ask(client: Queries, names: Names) -> Viewed[Any]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Any]:
         identifier = (await resolve_book(client, names, book)).book
         is_past = isinstance(client, Earlier)
         height = 0 if is_past else await client.final_height()
@@ -146,15 +146,15 @@ def trades(
             )
         return answer if is_past else replace(answer, time_ms=0)  # A time would mark it as a retired record.
 
-    answer, _ = query.read(ask)
+    answer, _ = query.read(fetch)
     if query.as_json:
-        emit_statement("book_bars" if bars else "book_trades", answer)
+        emit_response("book_bars" if bars else "book_trades", answer)
         return
     lines = answer.statement.lines
     words = ">open >high >low >close >volume >turnover >trades" if bars else "trade_id >price >quantity >value incoming"
     columns = [(word.replace("_", " "), attrgetter(word.lstrip(">"))) for word in words.split()]
     print_list(reversed(lines), ("time", lambda line: time_text(line.time_ms)), *columns, is_quiet=True)
-    say(f"{counted(len(lines), 'bar' if bars else 'trade')} up to height {answer.height}")
+    echo(f"{counted(len(lines), 'bar' if bars else 'trade')} up to height {answer.height}")
 
 
 def _interval_s(text: str, limit: int) -> int:

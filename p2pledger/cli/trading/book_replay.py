@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.options import CsvOption, JsonOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, one_format, say, table
+from p2pledger.cli.output import ExitCode, command, counted, echo, emit, one_format, table
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.amounts import amount_of
@@ -83,7 +83,7 @@ def replay(
     read = files.read_orders(orders)
     rows = read.rows
     if read.unused_columns:
-        say(f"not used: {counted(len(read.unused_columns), 'column')} ({', '.join(map(repr, read.unused_columns))})")
+        echo(f"not used: {counted(len(read.unused_columns), 'column')} ({', '.join(map(repr, read.unused_columns))})")
     priced = _rows_in_calls(rows, indicative_after) if indicative else []
     shown = (files.rows_named(depth_after, rows) if depth_after else [rows[-1].number]) if depth else []
     options = {"stops": {*priced, *shown}, "levels": levels, "validators": validators, "progress": _progress(len(rows))}
@@ -109,7 +109,7 @@ def _terms(auction: str, tick: str, lot: str, buy_lot: str, reference: str, pric
         "reference_price": reference or "0",
         "price_limit": price_limit or "0%",
     }
-    values = {name: parse_scalar(form[name], text, Names(say=say)) for name, text in texts.items()}
+    values = {name: parse_scalar(form[name], text, Names(echo=echo)) for name, text in texts.items()}
     for name, text in ("lot", lot), ("buy_lot", buy_lot or "0"):
         values[name] = amount_of(parse_amount(text, 8, f"--{name.replace('_', '-')}"), 8)
     return Terms(**values)
@@ -158,7 +158,7 @@ def _progress(total: int) -> Callable[[int], None]:
         nonlocal next_s
         if sys.stderr.isatty() and time.monotonic() >= next_s:
             next_s = time.monotonic() + _PROGRESS_EVERY_S
-            say(f"{done:,} of {total:,} rows")
+            echo(f"{done:,} of {total:,} rows")
 
     return report
 
@@ -215,14 +215,14 @@ def _report(result: Replayed, rows: Sequence[Row], validators: int) -> None:
         verdict = (
             each.rule if each.reason == "other_rest" else f"refused: {each.reason}{each.rule and f' ({each.rule})'}"
         )
-        say(f"row {each.row}, {each.action} {each.order}: {verdict}")
+        echo(f"row {each.row}, {each.action} {each.order}: {verdict}")
     if result.books[rows[-1].number].indicative is not None:
-        say("the file ends in a call, whose auction has not run")
+        echo("the file ends in a call, whose auction has not run")
     for finding in result.findings:
-        say(f"error: {finding}")
+        echo(f"error: {finding}")
     where = f" on {counted(validators, 'validator')}" if validators else ""
     counts = f"{counted(len(rows), 'row')}, {len(result.refused):,} refused, {counted(len(result.trades), 'trade')}"
-    say(f"{counts}{where}; the accounts {'do not ' * bool(result.findings)}balance")
+    echo(f"{counts}{where}; the accounts {'do not ' * bool(result.findings)}balance")
     # A killed fill-or-kill order is a result like any other, and no disagreement with the file.
     if result.findings or result.differences or any(each.reason != "not_filled" for each in result.refused):
         raise SystemExit(ExitCode.FAILED)

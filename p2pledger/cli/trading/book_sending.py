@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 import typer
 
 from p2pledger.cli.options import SignerArgument, with_signature
-from p2pledger.cli.output import command, counted, emit, say, short_id
+from p2pledger.cli.output import command, counted, echo, emit, short_id
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.trading.book import BookArgument, OrderArgument
 from p2pledger.cli.trading.market import send_operation, sending_parameters
@@ -175,7 +175,7 @@ def cancel_all(
         print(f"cancelled {counted(len(cancelled), 'trading order')}")
         for each in refused:
             why = ": ".join(filter(None, (each["reason"], each["rule"])))
-            say(f"{short_id(bytes.fromhex(each['order']))} was not cancelled: {why}")
+            echo(f"{short_id(bytes.fromhex(each['order']))} was not cancelled: {why}")
     if refused:
         raise SystemExit(1)
 

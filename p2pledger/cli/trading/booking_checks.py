@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.responses.bookings import BookingWarning
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 SeparateOption = Annotated[
     bool, typer.Option("--separate", help="It is a further deal, although a signer has booked a similar one.")

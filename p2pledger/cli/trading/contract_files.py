@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, list_command, print_rows, say, table, wants_csv
+from p2pledger.cli.output import ExitCode, command, counted, echo, emit, list_command, print_rows, table, wants_csv
 from p2pledger.cli.shared.views import LookOption, read_view
 
 if TYPE_CHECKING:
@@ -92,12 +92,12 @@ def terms(word: Annotated[str, typer.Argument(help="Only terms that contain this
     }
     written = {name: ", ".join(kind.choices) or forms.get(kind.name, "text") for name, kind in KINDS.items()}
     rows = [
-        (name, said.english, said.chinese, written.get(name, built_on))
-        for name, said in TERMS.items()
-        if word.lower() in f"{name} {said.english} {said.chinese}".lower()
+        (name, stated.english, stated.chinese, written.get(name, built_on))
+        for name, stated in TERMS.items()
+        if word.lower() in f"{name} {stated.english} {stated.chinese}".lower()
     ]
     print_rows(("term", "meaning", "含义", "written as"), rows, is_quiet=True)
-    say(counted(len(rows), "term"))
+    echo(counted(len(rows), "term"))
 
 
 @app.command()
@@ -195,7 +195,7 @@ def lint(
         ]
         print_rows(("contract", "(severity)", "what", "next"), rows, is_quiet=True)
     bad = sum(any(each.is_fatal for each in faults) for faults in found.values())
-    say(
+    echo(
         f"{bad} of {counted(len(found), 'contract')} cannot run"
         if bad
         else f"{counted(len(found), 'contract')} can run"
@@ -429,7 +429,7 @@ def _for_each(
             if len(contracts) == 1:
                 raise
             failed += 1
-            say(f"error: {name}: {error}")
+            echo(f"error: {name}: {error}")
     return failed
 
 
@@ -479,7 +479,7 @@ def _plain(event: Event, is_right: bool) -> dict[str, Any]:
         whole, fraction = divmod(value, ONE)
         return value / ONE if fraction else whole  # the nearest float there is, on every machine
 
-    told: dict[str, Any] = {
+    values: dict[str, Any] = {
         "eventDate": moment_text(event.time),
         "eventType": event.type,
         "payoff": number(event.payoff),
@@ -487,10 +487,10 @@ def _plain(event: Event, is_right: bool) -> dict[str, Any]:
         "notionalPrincipal": number(event.notional),
     }
     if not is_right:
-        return told | {"nominalInterestRate": number(event.rate), "accruedInterest": number(event.accrued)}
+        return values | {"nominalInterestRate": number(event.rate), "accruedInterest": number(event.accrued)}
     if event.exercised:
-        told["exerciseDate"] = moment_text(event.exercised)
-    return told | {"exerciseAmount": number(event.exercise_amount)}
+        values["exerciseDate"] = moment_text(event.exercised)
+    return values | {"exerciseAmount": number(event.exercise_amount)}
 
 
 def _print_events(events: Sequence[tuple[str, Event]]) -> None:
@@ -533,5 +533,5 @@ def read_terms(file: Path, hint: str = "Agree on one at a time") -> Terms:
     for fault in faults_of(terms):
         if fault.is_fatal:
             raise InvalidInput(f"{fault.term} {fault.what}", where=str(file), hint=fault.hint, code="bad_terms")
-        say(f"note: {fault.term} {fault.what}")
+        echo(f"note: {fault.term} {fault.what}")
     return terms

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
-from p2pledger.cli.output import ExitCode, command, emit, say
+from p2pledger.cli.output import ExitCode, command, echo, emit
 from p2pledger.cli.shared.views import Query
 from p2pledger.cli.trading.contract_files import FileArgument, read_terms
 from p2pledger.primitives.errors import InvalidInput
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.oversight.contract_texts import TextCheck
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 _MAX_TEXT_BYTES: Final = 2**20
@@ -66,7 +66,7 @@ async def with_text(client: Queries, operation: _Agreeing, path: Path | None, do
             raise InvalidInput(f"{path} exists, with another text", hint="Name a new file", code="usage") from None
     except OSError as error:
         raise InvalidInput(f"{path} cannot be written", why=error.strerror or "", code="no_file") from None
-    say(f"text {built.hash.hex()} is in {path}. Both sides must keep it: the ledger has only its hash")
+    echo(f"text {built.hash.hex()} is in {path}. Both sides must keep it: the ledger has only its hash")
     return replace(operation, text_hash=built.hash)
 
 
@@ -129,12 +129,12 @@ def check(
         raise InvalidInput("give either --contract or --draft", code="usage")
     data, document_hash = read_input(file, _MAX_TEXT_BYTES), _hash_document(document)
 
-    async def ask(client: Queries, names: Names) -> TextCheck:
+    async def fetch(client: Queries, names: Names) -> TextCheck:
         if contract:
             return await check_text(client, await fetch_agreements(client, contract), data, document_hash)
         return await check_draft_text(client, await _read_draft(client, names, draft), data, document_hash)
 
-    found, _ = query.read(ask)
+    found, _ = query.read(fetch)
     if query.as_json:
         emit("p2pledger.contract.check/1", {"ok": found.ok, **asdict(found)})
     else:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_response, time_text, who_text
 from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
@@ -51,13 +51,13 @@ def show(
 
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[Limits]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Limits]:
         party = account_named_by(names, who) if who else b""
         return await fetch_all_pages(partial(client.limits, party))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("credit.show", answer)
+        emit_response("credit.show", answer)
         return
 
     def figure(name: str) -> tuple[str, Callable[[LimitLine], str]]:
@@ -74,7 +74,7 @@ def show(
         ("ends", lambda line: time_text(line.ends_ms) if line.is_active else "ended"),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'limit')} at height {answer.height}")
+    echo(f"{counted(len(lines), 'limit')} at height {answer.height}")
 
 
 @app.command()
@@ -98,12 +98,12 @@ def check(
 
     named = asset_id(asset)
 
-    async def ask(client: Queries, names: Names) -> ChecksAnswer:
+    async def fetch(client: Queries, names: Names) -> ChecksAnswer:
         units = parse_amount(amount, require_asset(names.decimals, named), asset)
         account = account_named_by(names, who)
         return await client.check_trades(account_named_by(names, venue), [account], [named], [units])
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     verdict, available, decimals = (
         CheckVerdict(answer.verdicts[0]).name.lower(),
         answer.available[0],
@@ -115,8 +115,8 @@ def check(
             {"height": answer.height, "verdict": verdict, "available": available, "decimals": decimals},
         )
     else:
-        told = "ok" if verdict == "ok" else f"no ({verdict})"
-        print(f"{told}: {amount_text(available, decimals)} {asset_text(named)} available at height {answer.height}")
-        say(_ADVICE[verdict])
+        reported = "ok" if verdict == "ok" else f"no ({verdict})"
+        print(f"{reported}: {amount_text(available, decimals)} {asset_text(named)} available at height {answer.height}")
+        echo(_ADVICE[verdict])
     if verdict != "ok":
         raise SystemExit(1)

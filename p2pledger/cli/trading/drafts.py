@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import Common
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.shared.approvals import ForApprovalOption
-from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
+from p2pledger.cli.shared.draft_output import DraftOption, print_draft
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
@@ -44,7 +44,7 @@ def show(file: DraftArgument, common: Common) -> None:
     if identifier := posted_drafts.identifier_in(file):
         posted_drafts.show_posted(identifier, common.directory, common.node, common.as_json)
     else:
-        tell_draft(_known(file, common.directory, common.node), file, as_json=common.as_json)
+        print_draft(_known(file, common.directory, common.node), file, as_json=common.as_json)
 
 
 @app.command()
@@ -101,7 +101,7 @@ def sign(
         raise InvalidInput("no signer is given", why=f"missing: {missing}", hint=hint, code="usage")
     named = [keypair for name in who or () for keypair in keys_named(draft, name, common.directory)]
     draft.sign(*named, *[KeyFile.load(each).keypair for each in key or ()]).save(file)
-    tell_draft(draft, file, as_json=common.as_json)
+    print_draft(draft, file, as_json=common.as_json)
 
 
 @app.command()
@@ -122,7 +122,7 @@ def merge(
     for other in others:
         draft.merge(Draft.load(other))
     draft.save(file)
-    tell_draft(draft, file, as_json=common.as_json)
+    print_draft(draft, file, as_json=common.as_json)
 
 
 @app.command()
@@ -167,7 +167,7 @@ def send(
     if sending.as_json:
         emit("p2pledger.tx/1", {**ending.values, "operation": ending.refused_at})
     else:
-        ending.tell()
+        ending.print_outcome()
     if ending.code:
         raise SystemExit(1)
 
@@ -186,7 +186,7 @@ def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = Tru
 
     draft = Draft.load(file, _names_of_members(directory))
 
-    async def ask(remote: RemoteNetwork) -> tuple[Names, int]:
+    async def query(remote: RemoteNetwork) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
             names = await names_with_descriptions(client, await known_names(client, remote), draft.shown_operations)
             shared = [account for account, policy in draft.asked.items() if len(policy.keys) > 1]
@@ -198,11 +198,11 @@ def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = Tru
 
     try:
         remote = RemoteNetwork(directory)
-        draft.names, height = trio.run(ask, remote)
+        draft.names, height = trio.run(query, remote)
     except P2PLedgerError as error:
         if node or error.code in ("already_booked", "draft_ended", "expired", "other_route", "unstamped_draft"):
             raise
-        say(f"no ledger was asked, so amounts are smallest units: {error.what}")
+        echo(f"no ledger was asked, so amounts are smallest units: {error.what}")
         return draft
     return draft.check(remote.consortium.genesis.network_id, height)
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, MetricsOption, PortOption
-from p2pledger.cli.output import command, say
+from p2pledger.cli.output import command, echo
 
 
 @command
@@ -48,10 +48,12 @@ def init(
     from p2pledger.services.fix.gateway.starter import CERTIFICATE_FILE, PASSWORD_FILE, write_starter
 
     path = write_starter(folder, directory, party, client, version, accounts or (), venue, port, names or ())
-    say(f"Wrote {path}. Start it with: p2pledger fix serve {path}")
-    say(f"The client {client} trusts {folder / CERTIFICATE_FILE}, and logs on to {party} with {folder / PASSWORD_FILE}")
+    echo(f"Wrote {path}. Start it with: p2pledger fix serve {path}")
+    echo(
+        f"The client {client} trusts {folder / CERTIFICATE_FILE}, and logs on to {party} with {folder / PASSWORD_FILE}"
+    )
     if names:
-        say('It listens on loopback only. For other machines, set host = "::" in the file')
+        echo('It listens on loopback only. For other machines, set host = "::" in the file')
 
 
 @command
@@ -101,7 +103,7 @@ def serve(
     def read() -> Config:
         settings, absent = served_config(config)
         if absent:
-            say(escape_invisible(f"not served, because their keys are not here: {', '.join(absent)}"))
+            echo(escape_invisible(f"not served, because their keys are not here: {', '.join(absent)}"))
         return settings
 
     async def read_again() -> None:
@@ -135,11 +137,11 @@ def reload(config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The fi
     from p2pledger.services.venues.gateway import served_config
 
     trio.run(request_reload, served_config(config)[0].store, config)
-    say(f"The gateway has reloaded {config}")
+    echo(f"The gateway has reloaded {config}")
 
 
 @command
-def echo(
+def serve_echo(
     port: PortOption = 9_878,
     dictionaries: Annotated[
         Path | None,

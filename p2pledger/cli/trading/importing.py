@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.output import ExitCode, command, counted, echo, emit, table
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.display import escape_invisible
@@ -183,7 +183,7 @@ def import_files(
             _print_groups(report.problem_groups, report.problem_count, print)
         _print(report)
         if report.has_sides and report.trades.get("pending") and not dry_run:
-            say("A trade settles once both sides agree. 'p2pledger instruction breaks WHO' lists those that differ.")
+            echo("A trade settles once both sides agree. 'p2pledger instruction breaks WHO' lists those that differ.")
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:
         text = importing.draft_mapping(report, format)
@@ -194,9 +194,9 @@ def import_files(
         if not report.sheets:
             step = "no header could be read. Delete the draft, fix the problem above"
         is_ready = report.is_valid and not has_unknown
-        say(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
+        echo(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
     elif not mapping and (has_unknown or any(each.missing for each in report.sheets)):
-        say("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
+        echo("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
     if not report.ok or _must_run_again(report):
         raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)
 
@@ -226,7 +226,7 @@ def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
             print("\n".join(headers), end="")
     else:
         (importing.write_template if template else importing.write_sample)(path)
-        say(f"wrote {path}")
+        echo(f"wrote {path}")
     if as_json:
         columns = {name: [one.name for one in each] for name, each in TABLES.items()}
         emit("p2pledger.import-template/1", {"path": str(path), "tables": columns})
@@ -240,7 +240,7 @@ def _show(files: list[Path], format: Format, all_problems: bool) -> None:
 
     def print_rows() -> Iterator[Problem]:
         nonlocal count
-        for found in importing.read_rows(files, format, on_sheet=lambda sheet: _print_unseen(sheet, say)):
+        for found in importing.read_rows(files, format, on_sheet=lambda sheet: _print_unseen(sheet, echo)):
             if isinstance(found, importing.Problem):
                 count += 1
                 yield found
@@ -249,10 +249,10 @@ def _show(files: list[Path], format: Format, all_problems: bool) -> None:
 
     if all_problems:
         for problem in print_rows():
-            say(str(problem))
+            echo(str(problem))
     else:
         groups = group_problems(print_rows())
-        _print_groups(groups, count, say)
+        _print_groups(groups, count, echo)
     if count:
         raise SystemExit(ExitCode.USAGE)
 
@@ -304,7 +304,7 @@ def _print_discrepancies(report: Report) -> None:
     if more := report.discrepancy_count - len(lines):
         print(f"and {more:,} more")
     if any(each.kind == "missing" for each in report.discrepancies):
-        say("A reloaded file is compared with the whole day. If it has only some of the day's trades, give --partial")
+        echo("A reloaded file is compared with the whole day. If it has only some of the day's trades, give --partial")
 
 
 def _print(report: Report) -> None:
@@ -312,7 +312,7 @@ def _print(report: Report) -> None:
         if report.is_dry_run and sheet.table:
             _print_sheet(sheet)
         else:
-            _print_unseen(sheet, print if report.is_dry_run else say)
+            _print_unseen(sheet, print if report.is_dry_run else echo)
     for kind, values in report.unknown.items() if report.is_dry_run else ():
         more = len(values[_MAX_UNKNOWN_SHOWN:])
         shown = "; ".join(values[:_MAX_UNKNOWN_SHOWN]) + f"; {more:,} more in --json" * bool(more)
@@ -320,7 +320,7 @@ def _print(report: Report) -> None:
     _print_discrepancies(report)
     if not report.is_valid:
         sys.stdout.flush()
-        say(f"{counted(report.problem_count, 'problem')}; nothing was sent")
+        echo(f"{counted(report.problem_count, 'problem')}; nothing was sent")
         return
     titles = ("to enter" if report.is_dry_run else "entered", "already there", "drafted", "waiting", "failed")
     rows = [(name, *(f"{count:,}" for count in asdict(each).values())) for name, each in report.tables.items()]
@@ -341,22 +341,22 @@ def _print(report: Report) -> None:
     if report.drafts:
         drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
-        say("Each signer runs 'p2pledger draft list WHO' and 'p2pledger draft sign ID WHO'. Then import again.")
+        echo("Each signer runs 'p2pledger draft list WHO' and 'p2pledger draft sign ID WHO'. Then import again.")
     if report.invitations:
         print(table(("party", "invitation"), list(report.invitations.items())[:_MAX_DRAFTS_SHOWN]))
-        say("Send each new party its invitation. It accepts with 'p2pledger node join FILE', and needs no other step.")
+        echo("Send each new party its invitation. It accepts with 'p2pledger node join FILE', and needs no other step.")
     for request, count in report.approvals.items():
         print(f"in approval request {request}: {counted(count, 'step')}")
-        say(f"next: a colleague runs 'p2pledger account approval show {request[:16]}', then 'approve' or 'reject'")
+        echo(f"next: a colleague runs 'p2pledger account approval show {request[:16]}', then 'approve' or 'reject'")
     if report.approvals and any(each.waiting for each in report.tables.values()):
-        say("After the approval, import again for the rows that wait.")
+        echo("After the approval, import again for the rows that wait.")
     for each in report.breaks:
         print(f"BREAK  {each}")
     if report.is_dry_run:
         print("dry run: nothing was sent")
     elif report.breaks:
         print(f"NOT RECONCILED: {len(report.breaks):,} of {counted(report.reconciled, 'holding')} differ")
-        say("Business that is not in the files also changes holdings; 'p2pledger statement' lists each movement.")
+        echo("Business that is not in the files also changes holdings; 'p2pledger statement' lists each movement.")
     elif report.discrepancies:
         print(f"NOT RECONCILED: the files and the ledger differ in {counted(report.discrepancy_count, 'trade')}")
     else:
@@ -381,4 +381,4 @@ class Progress:
         is_due = done == total or time.monotonic() - self._printed_s >= _PROGRESS_EVERY_S
         if stage != self._stage or (is_due and done != self._done):
             self._stage, self._done, self._printed_s = stage, done, time.monotonic()
-            say(f"{stage}: {done:,} of {total:,}" if total else f"{stage}: {done:,}" if done else stage)
+            echo(f"{stage}: {done:,} of {total:,}" if total else f"{stage}: {done:,}" if done else stage)

@@ -14,15 +14,15 @@ from p2pledger.cli.options import Common, JsonOption, LimitOption
 from p2pledger.cli.output import (
     Column,
     command,
+    echo,
     emit,
     lacks_text,
     list_command,
     listing,
     missing_text,
     print_list,
+    print_refusal,
     print_rows,
-    say,
-    say_refusal,
     short_id,
     wants_csv,
 )
@@ -32,7 +32,7 @@ from p2pledger.cli.shared.views import (
     LookOption,
     Query,
     day_text,
-    emit_statement,
+    emit_response,
     plain_of,
     read_view,
     reference_of,
@@ -152,7 +152,7 @@ def instruction_show(
     own, place, charges = "", NO_PLACE, InstructionCharges()
     status: SideStatus | None = None
 
-    async def ask(client: Queries, names: Names) -> Viewed[InstructionReasons]:
+    async def query(client: Queries, names: Names) -> Viewed[InstructionReasons]:
         nonlocal own, status, place, charges
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
@@ -161,13 +161,13 @@ def instruction_show(
         charges = (await client.instruction_charges(wanted)).statement
         return answer
 
-    answer, names = read_view(common.directory, common.node, ask, reader, at=at)
+    answer, names = read_view(common.directory, common.node, query, reader, at=at)
     reasons = answer.statement
     found, line = reasons.told, reasons.told.line
     if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
         more |= {"place_of_trade": plain_of(place), "charges": plain_of(charges)}
-        emit_statement(
+        emit_response(
             "instruction.show", answer, found, **more, own_reference=own, side=plain_of(status) if status else None
         )
         return
@@ -192,8 +192,8 @@ def instruction_show(
     days = f"traded {day_text(found.trade_day)}, settles {day_text(line.settle_day)}"
     print(f"days         {days} {found.calendar}".rstrip())
     for moment in found.moments:
-        told = f"height {moment.height}, {time_text(moment.time_ms)}" if moment.height else "not yet"
-        print(f"{moment.name:<12} {told}")
+        reported = f"height {moment.height}, {time_text(moment.time_ms)}" if moment.height else "not yet"
+        print(f"{moment.name:<12} {reported}")
     if line.due_ms:
         print(f"next         {time_text(line.due_ms)}")
     for order in found.stopped_by:
@@ -247,26 +247,26 @@ def instruction_simulate(
     short: list[ShortLine] = []
     labels: dict[bytes, str] = {}
 
-    async def ask(client: Queries, names: Names) -> Viewed[Forecast]:
+    async def query(client: Queries, names: Names) -> Viewed[Forecast]:
         maker = account_named_by(names, by) if by else b""
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
-        said = await client.forecast(wanted)
-        if said.statement.code == Reason.INSUFFICIENT_FREE:
+        stated = await client.forecast(wanted)
+        if stated.statement.code == Reason.INSUFFICIENT_FREE:
             short.extend((await client.instruction_reasons(wanted)).statement.short)
-        labels.update(await fetch_refusal_labels(client, said.statement.rule, short))
-        return said
+        labels.update(await fetch_refusal_labels(client, stated.statement.rule, short))
+        return stated
 
-    answer, _ = read_view(common.directory, common.node, ask, reader, at=at)
+    answer, _ = read_view(common.directory, common.node, query, reader, at=at)
     found = answer.statement
     if common.as_json:
-        emit_statement("instruction.simulate", answer, short=plain_of(tuple(short)))
+        emit_response("instruction.simulate", answer, short=plain_of(tuple(short)))
     else:
         sure = "will" if found.is_locked else "would, as things are now,"
         end = "settle" if found.code == 0 else f"be refused: {Reason(found.code).title}"
         print(f"it {sure} {end} at {time_text(found.time_ms)}")
         if found.code:
             rule = label_assets(refusing_rule_name(found.code, found.rule, "settle"), labels.get)
-            say_refusal(found.code, rule, "settle", [lacks_text(line, labels) for line in short])
+            print_refusal(found.code, rule, "settle", [lacks_text(line, labels) for line in short])
     if found.code:
         raise SystemExit(1)
 
@@ -308,7 +308,7 @@ def instruction_list(
     if only and (not who or by or reference):
         raise InvalidInput("--only needs --party, and takes neither --by nor --reference", code="usage")
 
-    async def ask(client: Queries, names: Names) -> Viewed[ReasonList]:
+    async def query(client: Queries, names: Names) -> Viewed[ReasonList]:
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
         if only:
             page = await _queue_pages(client, party, only, behind, limit)
@@ -317,11 +317,11 @@ def instruction_list(
         own.update(await _own_references(client, [each.line.id for each in page.statement.lines]))
         return page
 
-    answer, names = read_view(common.directory, common.node, ask, reader, at=at, lists="instructions")
+    answer, names = read_view(common.directory, common.node, query, reader, at=at, lists="instructions")
     found = answer.statement
     if common.as_json:
         lines = [{**plain_of(x.line), "why": x.why, "own_reference": own[x.line.id]} for x in found.lines]
-        emit_statement("instruction.list", answer, lines=lines)
+        emit_response("instruction.list", answer, lines=lines)
         return
     columns = dict(instruction_columns(names))
     if wants_csv():
@@ -330,9 +330,9 @@ def instruction_list(
         columns["reference"] = lambda each: each.line.reference or own[each.line.id]
     print_list(found.lines, *columns.items())
     if only == "approvals":
-        say("New instructions that await approval are in 'p2pledger account approval list'")
+        echo("New instructions that await approval are in 'p2pledger account approval list'")
     if found.next:
-        say(f"more: --after {found.next.hex()}")
+        echo(f"more: --after {found.next.hex()}")
 
 
 @instruction_app.command("breaks")
@@ -345,15 +345,15 @@ def instruction_breaks(who: Annotated[str, typer.Argument(metavar="WHO", help="T
     """
     from p2pledger.primitives.responses.labels import labelled_differences
 
-    async def ask(client: Queries, names: Names) -> Viewed[TradeBreaks]:
+    async def fetch(client: Queries, names: Names) -> Viewed[TradeBreaks]:
         return await fetch_all_pages(partial(client.trade_breaks, account_named_by(names, who)))
 
     def name(terms: InstructionTerms) -> str:
         return terms.own_reference or terms.reference or short_id(terms.id)
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("instruction.breaks", answer)
+        emit_response("instruction.breaks", answer)
         return
     rows = []
     for line in sorted(answer.statement.lines, key=lambda line: name(line.ours)):
@@ -365,7 +365,9 @@ def instruction_breaks(who: Annotated[str, typer.Argument(metavar="WHO", help="T
             rows.append((name(line.ours), who_text(names, line.theirs.by), name(line.theirs), *each))
     print_rows(("instruction", "counterparty", "its instruction", "field", "ours", "theirs"), rows)
     if rows:
-        say("The side that is wrong runs 'p2pledger instruction correct', or imports its corrected file with --correct")
+        echo(
+            "The side that is wrong runs 'p2pledger instruction correct', or imports its corrected file with --correct"
+        )
 
 
 @instruction_app.command("codes")

@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2pledger.cli.options import with_signature
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.shared.approvals import request_approval
-from p2pledger.cli.shared.draft_output import tell_draft, write_draft
+from p2pledger.cli.shared.draft_output import print_draft, write_draft
 from p2pledger.cli.shared.names import (
     account_named_by,
     keys_beside_cards,
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.trading import TradingOrderLine
     from p2pledger.primitives.schema.fields import Field
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 _FIELD: Final = "field_"
@@ -128,11 +128,11 @@ def operation_command(operation: str) -> Any:
     from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
     from p2pledger.primitives.schema.amendments import is_term, stated_fields
     from p2pledger.primitives.schema.fields import SigningPolicy, Switch
-    from p2pledger.primitives.schema.forms import ListOf
+    from p2pledger.primitives.schema.schemas import ListOf
 
     name, kind = operation.replace("_", "-"), OPERATIONS_BY_NAME[operation]
-    form = stated_fields(kind)
-    lists = {item.name: item for item in form if isinstance(item, ListOf)}
+    schema = stated_fields(kind)
+    lists = {item.name: item for item in schema if isinstance(item, ListOf)}
     has_on = any(item.name == "on" for item in kind.form)
     has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
     has_lists = kind.amends is not None and bool(kind.amends.lists)
@@ -184,8 +184,8 @@ def operation_command(operation: str) -> Any:
     parameters = []
     has_zone = operation == OPERATION_WITH_ZONE
     if operation in (OPERATION_WITH_ZONE, _APPEND):
-        extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
-        named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
+        extra, requested = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
+        named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=requested)
         parameters.append(named)
     if operation == _MARGIN:
         from p2pledger.cli.trading.contract_texts import (
@@ -196,8 +196,8 @@ def operation_command(operation: str) -> Any:
         )
 
         parameters += [
-            inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
-            for extra, asked in (("write_text", WriteTextOption), ("document", DocumentOption))
+            inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=requested)
+            for extra, requested in (("write_text", WriteTextOption), ("document", DocumentOption))
         ]
     for extra, switch, applies in (
         ("accept_risk", AcceptRiskOption, has_risk),
@@ -213,7 +213,7 @@ def operation_command(operation: str) -> Any:
         parameters.append(
             inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=text)
         )
-    for item in form:
+    for item in schema:
         if item.name == "on":
             parameters.append(_off_parameter(kind))
             continue
@@ -241,7 +241,7 @@ def operation_command(operation: str) -> Any:
     parameters.sort(key=lambda item: item.default is not inspect.Parameter.empty)
     with_signature(run, inspect.Signature([*parameters, *sending_parameters(_FileSending if has_draft else Sending)]))
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
-    used = {placeholder(item).removesuffix(",...") for item in form}
+    used = {placeholder(item).removesuffix(",...") for item in schema}
     reference = f"'p2pledger docs operations {operation}' says who may send it."
     epilog = " ".join([*(f"{word} is {text}." for word, text in _FORMATS.items() if word in used), reference])
     if any(isinstance(item, Switch) and item.name != "on" for item in kind.form):
@@ -252,7 +252,7 @@ def operation_command(operation: str) -> Any:
     summary = _for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind)
     single.command(name, cls=OperationCommand, help=summary, epilog=epilog)(command(run))
     made: Any = typer.main.get_command(single)
-    made.options_by_field = {option_name(item.name): option_of(operation, item) for item in form}
+    made.options_by_field = {option_name(item.name): option_of(operation, item) for item in schema}
     return made
 
 
@@ -292,7 +292,7 @@ def _option_help(kind: type[Operation], field: Field) -> str:
 def _for_terminal(text: str, kind: type[Operation]) -> str:
     """Replace the code markup of a docstring: a field becomes its option, and other code is quoted."""
     from p2pledger.primitives.notation.options import option_of
-    from p2pledger.primitives.schema.forms import operation_name
+    from p2pledger.primitives.schema.schemas import operation_name
 
     options = {field.name: option_of(operation_name(kind), field) for field in kind.form}
     return re.sub(r"`+([^`]+)`+", lambda code: options.get(code[1], f"'{code[1]}'"), text)
@@ -355,7 +355,7 @@ def send_operation(
     written, request = texts, request_digest([(name, {**texts, **(request_fields or {})})])
     texts, zone = with_offsets(name, with_expiry(texts, now_ms), now_ms)
     if zone:
-        say(zone)
+        echo(zone)
     remote = RemoteNetwork(directory)
     asker = remote.member_if_local(sign[0]) if sign else ""
 
@@ -395,7 +395,7 @@ def send_operation(
                 payer = account_named_by(names, sign[0]) if sign else b""
                 return await write_draft(client, [operation], names, path, payer, max_fee, once)
 
-        tell_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
+        print_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return
 
     async def run() -> tuple[str, Ending, str, TradingOrderLine | None]:
@@ -431,11 +431,11 @@ def send_operation(
         more = {"order": plain_of(order)} if order else {}
         emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values, **more})
     else:
-        ending.tell(operation=called, made=made)
+        ending.print_outcome(operation=called, made=made)
         if order:
             print(progress_text(order))
         if found:
-            say(found)
+            echo(found)
     if ending.code != 0 or found:
         raise SystemExit(1)
 

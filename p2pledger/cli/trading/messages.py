@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, CsvOption, DirectoryOption, JsonOption, NodeOption, Target
-from p2pledger.cli.output import command, counted, emit, one_format, say
+from p2pledger.cli.output import command, counted, echo, emit, one_format
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import plain, print_lines
-from p2pledger.cli.shared.views import AtOption, WhoArgument, asked_at
+from p2pledger.cli.shared.views import AtOption, WhoArgument, source_at
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
@@ -178,18 +178,18 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
         trio.run(run)
     finally:
         if left := len(numbers) - len(done):
-            say(f"{counted(left, 'message')} kept but not processed; continue with: p2pledger message retry --all")
+            echo(f"{counted(left, 'message')} kept but not processed; continue with: p2pledger message retry --all")
     if as_json:
         lines = [{"outcome": x.outcome, **plain(x.message), "without_effect": list(x.without_effect)} for x in done]
         emit("p2pledger.message.in/1", {"lines": lines})
     elif stored := sorted({path for each in done for path in each.without_effect}):
-        say(f"stored without effect: {', '.join(stored)}")
+        echo(f"stored without effect: {', '.join(stored)}")
     if not numbers:
-        say("there is no message to process")
+        echo("there is no message to process")
     if any(each.outcome == "entered" for each in done):
-        say("an instruction or cancellation may wait for the counterparty's: see 'message out status'")
+        echo("an instruction or cancellation may wait for the counterparty's: see 'message out status'")
     if queued := len({each.message.number for each in done if each.outcome == "queued"}):
-        say(f"{counted(queued, 'message')} in the exceptions queue: p2pledger message queue")
+        echo(f"{counted(queued, 'message')} in the exceptions queue: p2pledger message queue")
         raise SystemExit(1)
 
 
@@ -295,7 +295,7 @@ def dismiss(
     with _mailbox(directory, member) as box:
         for message in [box.get(number) for number in dict.fromkeys(numbers)]:
             done.append(plain(box.inbox.dismiss(message.number, note)))
-            say(f"message {message.number} is dismissed")
+            echo(f"message {message.number} is dismissed")
     if as_json:
         emit("p2pledger.message.dismiss/1", {"lines": done})
 
@@ -340,13 +340,18 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
 
     async def run(box: _Mailbox) -> bytes:
         settings, remote = Settings.load(acting.directory), RemoteNetwork(acting.directory)
-        async with remote.connect(acting.member, acting.node) as client, asked_at(client, at) as asked:
+        async with remote.connect(acting.member, acting.node) as client, source_at(client, at) as requested:
             names = await known_names(client, remote)
             spelling = None if who in names.accounts else translated(settings.accounts, who)
             account = account_named_by(names, settings.accounts.get(who, spelling or who)) if who else b""
             settings = replace(settings, voted=await box.refresh_definitions(client))
             answers = Answers(
-                asked, box.inbox, await settings.with_ledger_face_values(asked), names, box.may_see, remote.ahead_ms()
+                requested,
+                box.inbox,
+                await settings.with_ledger_face_values(requested),
+                names,
+                box.may_see,
+                remote.ahead_ms(),
             )
             return await make(client, answers, account)
 

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.output import Column, counted, list_command, listing, print_list, say, short_id
+from p2pledger.cli.output import Column, counted, echo, list_command, listing, print_list, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, time_text, who_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
@@ -46,9 +46,9 @@ def show(
 
     answer, names = query.read(lambda client, names: client.netting(market))
     if query.as_json:
-        emit_statement("netting", answer)
+        emit_response("netting", answer)
         return
-    told = answer.statement
+    response = answer.statement
     cycle_columns: tuple[Column[Any], ...] = (
         (">cycle", lambda line: str(line.number)),
         ("phase", lambda line: line.phase.replace("_", " ")),
@@ -59,41 +59,44 @@ def show(
         (">gridlocked", lambda line: f"{line.gridlocked:,}"),
     )
     if cycles:
-        print_list(told.cycles, *cycle_columns)
-        _note_earlier_cycles(told.cycles)
+        print_list(response.cycles, *cycle_columns)
+        _note_earlier_cycles(response.cycles)
         return
-    cover = [f"{asset_text(asset)} less {cut}" for asset, cut in zip(told.eligible, told.haircuts, strict=True)]
-    publishers = ", ".join(who_text(names, each) for each in told.publishers)
+    cover = [f"{asset_text(asset)} less {cut}" for asset, cut in zip(response.eligible, response.haircuts, strict=True)]
+    publishers = ", ".join(who_text(names, each) for each in response.publishers)
     for title, text in (
-        ("settles", _MODES[told.mode]),
-        ("terms", f"version {told.terms}"),
-        ("closes at", ", ".join(f"{minute // 60:02}:{minute % 60:02}" for minute in told.times)),
-        ("operator", who_text(names, told.operator) + ", the central counterparty" * bool(told.central_counterparty)),
-        ("cover", ", ".join([asset_text(told.money), *cover]) if told.money else ""),
-        ("prices", publishers and f"of {publishers}, at most {counted(told.greatest_age, 'day')} old"),
+        ("settles", _MODES[response.mode]),
+        ("terms", f"version {response.terms}"),
+        ("closes at", ", ".join(f"{minute // 60:02}:{minute % 60:02}" for minute in response.times)),
+        (
+            "operator",
+            who_text(names, response.operator) + ", the central counterparty" * bool(response.central_counterparty),
+        ),
+        ("cover", ", ".join([asset_text(response.money), *cover]) if response.money else ""),
+        ("prices", publishers and f"of {publishers}, at most {counted(response.greatest_age, 'day')} old"),
     ):
         if text:
             print(f"{title:<11}{text}")
-    if told.members:
+    if response.members:
         print()
     print_list(
-        told.members,
+        response.members,
         ("member", lambda line: who_text(names, line.account)),
-        (">cap", lambda line: amount_text(line.cap, told.decimals)),
-        (">cover", lambda line: amount_text(line.cover, told.decimals)),
-        (">owes", lambda line: amount_text(line.owes, told.decimals)),
+        (">cap", lambda line: amount_text(line.cap, response.decimals)),
+        (">cover", lambda line: amount_text(line.cover, response.decimals)),
+        (">owes", lambda line: amount_text(line.owes, response.decimals)),
         ("(status)", lambda line: "in default" if line.is_in_default else ""),
         is_quiet=True,
     )
-    if told.cycles:
-        print(f"\n{listing(told.cycles, *cycle_columns)}")
-    _note_earlier_cycles(told.cycles)
-    say(f"{told.market} at height {answer.height}")
+    if response.cycles:
+        print(f"\n{listing(response.cycles, *cycle_columns)}")
+    _note_earlier_cycles(response.cycles)
+    echo(f"{response.market} at height {answer.height}")
 
 
 def _note_earlier_cycles(cycles: Sequence[Any]) -> None:
     if cycles and (oldest := cycles[-1].number) > 1:
-        say(f"Cycles before {oldest} are not listed: give --cycle to 'netting nets' or 'netting legs'.")
+        echo(f"Cycles before {oldest} are not listed: give --cycle to 'netting nets' or 'netting legs'.")
 
 
 @app.command()
@@ -114,13 +117,13 @@ def nets(
     """
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[CycleNets]:
+    async def fetch(client: Queries, names: Names) -> Viewed[CycleNets]:
         who = account_named_by(names, party) if party else b""
         return await _whole(cycle, lambda number, after: client.cycle_nets(market, number, party=who, after=after))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("cycle_nets", answer)
+        emit_response("cycle_nets", answer)
         return
     print_list(
         answer.statement.lines,
@@ -155,15 +158,15 @@ def legs(
     """
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[CycleLegs]:
+    async def fetch(client: Queries, names: Names) -> Viewed[CycleLegs]:
         who = account_named_by(names, party) if party else b""
         return await _whole(
             cycle, lambda number, after: client.cycle_legs(market, number, removed=removed, after=after, party=who)
         )
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("cycle_legs", answer)
+        emit_response("cycle_legs", answer)
         return
     print_list(
         answer.statement.lines,
@@ -192,24 +195,24 @@ def losses(market: MarketArgument, who: WhoArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, names: client.losses(market, account_named_by(names, who)))
     if query.as_json:
-        emit_statement("losses", answer)
+        emit_response("losses", answer)
         return
-    told = answer.statement
+    response = answer.statement
     print_list(
-        told.lines,
+        response.lines,
         ("creditor", lambda line: who_text(names, line.creditor)),
-        (">claim", lambda line: amount_text(line.claim, told.decimals)),
-        (">recovered", lambda line: amount_text(line.recovered, told.decimals)),
-        (">loss", lambda line: amount_text(line.loss, told.decimals)),
-        (">owes the member", lambda line: amount_text(line.owes, told.decimals)),
+        (">claim", lambda line: amount_text(line.claim, response.decimals)),
+        (">recovered", lambda line: amount_text(line.recovered, response.decimals)),
+        (">loss", lambda line: amount_text(line.loss, response.decimals)),
+        (">owes the member", lambda line: amount_text(line.owes, response.decimals)),
         is_quiet=True,
     )
-    if not told.declared_ms:
-        say(f"{who} is not in default at {told.market}")
+    if not response.declared_ms:
+        echo(f"{who} is not in default at {response.market}")
         return
-    closed_out = f"{counted(told.closed_out, 'trade')} closed out{'' if told.ended_ms else ' so far'}"
-    unpriced = f", {told.unpriced:,} without a published price and so without a claim" if told.unpriced else ""
-    say(f"{who} is in default since {time_text(told.declared_ms)}: {closed_out}{unpriced}")
+    closed_out = f"{counted(response.closed_out, 'trade')} closed out{'' if response.ended_ms else ' so far'}"
+    unpriced = f", {response.unpriced:,} without a published price and so without a claim" if response.unpriced else ""
+    echo(f"{who} is in default since {time_text(response.declared_ms)}: {closed_out}{unpriced}")
 
 
 async def _whole(cycle: int, page: Callable[[int, bytes], Awaitable[Viewed[_Paged]]]) -> Viewed[_Paged]:
@@ -222,10 +225,10 @@ async def _whole(cycle: int, page: Callable[[int, bytes], Awaitable[Viewed[_Page
     return replace(answer, statement=replace(answer.statement, lines=tuple(lines)))
 
 
-def _sum_up(told: CycleNets | CycleLegs) -> None:
-    cycle = told.cycle
-    about = f"cycle {cycle.number} of {told.market} is {cycle.phase.replace('_', ' ')}"
+def _sum_up(reported: CycleNets | CycleLegs) -> None:
+    cycle = reported.cycle
+    about = f"cycle {cycle.number} of {reported.market} is {cycle.phase.replace('_', ' ')}"
     if cycle.phase == "open":
-        say(f"{about} until {time_text(cycle.closing_ms)}, with {counted(cycle.entered, 'instruction')}")
+        echo(f"{about} until {time_text(cycle.closing_ms)}, with {counted(cycle.entered, 'instruction')}")
     else:
-        say(f"{about}: {cycle.entered:,} entered, {cycle.settled:,} settled, {cycle.removed:,} removed")
+        echo(f"{about}: {cycle.entered:,} entered, {cycle.settled:,} settled, {cycle.removed:,} removed")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from p2pledger.cli.output import counted, list_command, print_list, say, short_id
+from p2pledger.cli.output import counted, echo, list_command, print_list, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, time_text, who_text
 from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
@@ -28,13 +28,13 @@ def obligations(who: WhoArgument, query: Query) -> None:
     """
     from decimal import Decimal
 
-    async def ask(client: Queries, names: Names) -> Viewed[Obligations]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Obligations]:
         party = account_named_by(names, who)
         return await fetch_all_pages(partial(client.obligations, party))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("obligations", answer)
+        emit_response("obligations", answer)
         return
     lines = answer.statement.lines
     print_list(
@@ -48,7 +48,7 @@ def obligations(who: WhoArgument, query: Query) -> None:
         ("obligation", lambda line: line.obligation.hex()),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'open obligation')} of {who} at height {answer.height}")
+    echo(f"{counted(len(lines), 'open obligation')} of {who} at height {answer.height}")
 
 
 def _source(reference: bytes) -> str:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import counted, list_command, print_list, say, short_id
+from p2pledger.cli.output import counted, echo, list_command, print_list, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_statement, plain_of, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_response, plain_of, who_text
 from p2pledger.client.api.reading.paging import fetch_all_pages
 
 if TYPE_CHECKING:
@@ -35,17 +35,17 @@ def listed(who: WhoArgument, query: Query) -> None:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[PenaltyDetails]:
+    async def fetch(client: Queries, names: Names) -> Viewed[PenaltyDetails]:
         party = account_named_by(names, who)
         return await fetch_all_pages(
             partial(client.penalty_details, party), key=lambda line: (line.penalty.day, line.penalty.reference)
         )
 
     reader = query.reader or RemoteNetwork(query.directory).member_if_local(who)  # Others see no sub-accounts.
-    answer, names = replace(query, reader=reader).read(ask, lists="penalties")
+    answer, names = replace(query, reader=reader).read(fetch, lists="penalties")
     if query.as_json:
         flat = [{**line.pop("penalty"), **line} for line in plain_of(answer.statement.lines)]
-        emit_statement("penalties.list", answer, lines=flat)
+        emit_response("penalties.list", answer, lines=flat)
         return
     print_list(
         answer.statement.lines,
@@ -90,8 +90,8 @@ def listed(who: WhoArgument, query: Query) -> None:
         gets = [line for line in lines if line.money == money and line.creditor in accounts]
         paid, got = (amount_text(sum(line.paid for line in side), decimals) for side in (pays, gets))
         owes, due = (amount_text(sum(line.amount - line.paid for line in side), decimals) for side in (pays, gets))
-        say(f"{asset_text(money)}: paid {paid}, owes {owes}; received {got}, is owed {due}")
-    say(f"{counted(len(lines), 'penalty', 'penalties')} of {who} at height {answer.height}")
+        echo(f"{asset_text(money)}: paid {paid}, owes {owes}; received {got}, is owed {due}")
+    echo(f"{counted(len(lines), 'penalty', 'penalties')} of {who} at height {answer.height}")
 
 
 @app.command()
@@ -108,12 +108,12 @@ def rules(
     from p2pledger.primitives.notation.parser import parse_field
     from p2pledger.primitives.schema.fields import Text
 
-    async def ask(client: Queries, names: Names) -> Viewed[FailRules]:
+    async def fetch(client: Queries, names: Names) -> Viewed[FailRules]:
         return await client.fail_rules(parse_field(Text("calendar", 1, 16), calendar, names))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("penalties.rules", answer)
+        emit_response("penalties.rules", answer)
         return
     found = answer.statement
     publishers = ", ".join(who_text(names, each) for each in found.publishers)

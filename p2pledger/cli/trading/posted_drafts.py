@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 import typer
 
 from p2pledger.cli.options import Common
-from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
+from p2pledger.cli.output import command, counted, echo, emit, list_command, print_list
 from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
-from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
+from p2pledger.cli.shared.draft_output import operations_plain, print_draft, print_term_sheets
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import PlainSending, Sending
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.client.api.drafting.posted import PostedDraft, PostedDrafts
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 _T = TypeVar("_T")
@@ -86,7 +86,9 @@ def post(
         )
 
     with risk_scope(accept_risk):
-        _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json)
+        _print_result(
+            _session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json
+        )
 
 
 @list_command
@@ -119,7 +121,7 @@ def listed(
         ("deadline", lambda draft: time_text(draft.line.expires_ms)),
         ("missing", lambda draft: ", ".join(draft.missing)),
     )
-    say(f"{counted(len(found), 'draft')}; read one with: p2pledger draft show ID")
+    echo(f"{counted(len(found), 'draft')}; read one with: p2pledger draft show ID")
 
 
 @command
@@ -151,7 +153,7 @@ def decline(
         named = await _draft_named(drafts, identifier)
         return await drafts.decline(named, account_named_by(drafts.names, who), reason)
 
-    _tell(_session(run, sending.directory, sending.node, who, key, sending.timeout), sending.as_json)
+    _print_result(_session(run, sending.directory, sending.node, who, key, sending.timeout), sending.as_json)
 
 
 def identifier_in(file: Path) -> str:
@@ -162,7 +164,7 @@ def identifier_in(file: Path) -> str:
 async def _draft_named(drafts: PostedDrafts, text: str) -> bytes:
     identifier = await resolve_identifier(drafts.client, "draft", text)
     if is_prefix(text):
-        say(f"{text} is draft {identifier.hex()}")
+        echo(f"{text} is draft {identifier.hex()}")
     return identifier
 
 
@@ -172,7 +174,7 @@ def show_posted(identifier: str, directory: Path, node: str, as_json: bool) -> N
         await warn_of_bookings(drafts.client, draft.operations, draft.line.missing)
         return draft
 
-    _tell(_session(run, directory, node), as_json)
+    _print_result(_session(run, directory, node), as_json)
 
 
 def sign_posted(
@@ -208,11 +210,11 @@ def sign_posted(
     if path is None:
         with risk_scope(accept_risk):
             signed, waits = _session(run, common.directory, common.node, who[0], key, timeout_s, accept_risk)
-        _tell(signed, common.as_json, waits)
+        _print_result(signed, common.as_json, waits)
         return
     draft = _session(leave, common.directory, common.node, who[0])
     draft.save(path)
-    tell_draft(draft, path, as_json=common.as_json)
+    print_draft(draft, path, as_json=common.as_json)
 
 
 def request_signature(identifier: str, who: str, common: Common, timeout_s: float, *, separate: bool) -> None:
@@ -289,7 +291,7 @@ def _plain(draft: PostedDraft) -> dict[str, Any]:
     return {**plain_of(line), **named, "operations": operations_plain(draft.operations, names)}
 
 
-def _tell(draft: PostedDraft, as_json: bool, waits: Sequence[str] = ()) -> None:
+def _print_result(draft: PostedDraft, as_json: bool, waits: Sequence[str] = ()) -> None:
     from shlex import quote
 
     if as_json:
@@ -300,4 +302,4 @@ def _tell(draft: PostedDraft, as_json: bool, waits: Sequence[str] = ()) -> None:
     print_term_sheets(draft.operations, draft.names)
     print_waits(waits)
     if draft.status == "open":
-        say(f"next: p2pledger draft sign {draft.id.hex()} {quote(draft.missing[0])}")
+        echo(f"next: p2pledger draft sign {draft.id.hex()} {quote(draft.missing[0])}")

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import command, counted, list_command, print_list, say
+from p2pledger.cli.output import command, counted, echo, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, who_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, who_text
 from p2pledger.client.api.preparing.references import resolve_identifier
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def listed(who: WhoArgument, query: Query) -> None:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Queries, names: Names) -> Viewed[Repos]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Repos]:
         party = account_named_by(names, who)
         answer = await client.repos(party)
         while (book := answer.statement).more:
@@ -43,9 +43,9 @@ def listed(who: WhoArgument, query: Query) -> None:
             answer = replace(answer, statement=book)
         return answer
 
-    answer, names = query.read(ask, lists="repos")
+    answer, names = query.read(fetch, lists="repos")
     if query.as_json:
-        emit_statement("repos", answer)
+        emit_response("repos", answer)
         return
     lines = sorted(answer.statement.lines, key=lambda line: (not line.end_day, line.end_day, line.package))
 
@@ -66,7 +66,7 @@ def listed(who: WhoArgument, query: Query) -> None:
     )
     for agreement in answer.statement.agreements:
         _print_agreement(agreement, names)
-    say(f"{counted(len(lines), 'open repo')} of {who} at height {answer.height}")
+    echo(f"{counted(len(lines), 'open repo')} of {who} at height {answer.height}")
 
 
 @app.command()
@@ -81,12 +81,12 @@ def show(
     Example: p2pledger repo show ID
     """
 
-    async def ask(client: Queries, names: Names) -> Viewed[Repos]:
+    async def fetch(client: Queries, names: Names) -> Viewed[Repos]:
         return await client.repo(await resolve_identifier(client, "repo", identifier))
 
-    answer, names = query.read(ask)
+    answer, names = query.read(fetch)
     if query.as_json:
-        emit_statement("repos", answer)
+        emit_response("repos", answer)
         return
     for name, text in _facts(answer.statement.lines[0], names).items():
         if text:

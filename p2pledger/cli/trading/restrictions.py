@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import command, counted, list_command, print_list, say, short_id
+from p2pledger.cli.output import command, counted, echo, list_command, print_list, short_id
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, time_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
@@ -38,7 +38,7 @@ def terms(asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restri
 
     answer, names = query.read(lambda client, _: client.restrictions(asset_id(asset)))
     if query.as_json:
-        emit_statement("restrictions", answer)
+        emit_response("restrictions", answer)
         return
     row = to_restrictions(answer.statement, names)
     company, investors = f"within {counted(row.company_days, 'day')}", f"within {counted(row.investor_days, 'day')}"
@@ -72,7 +72,7 @@ def sales(who: WhoArgument, query: Query) -> None:
 
     answer, names = query.read(lambda client, names: fetch_sales(client, account_named_by(names, who)))
     if query.as_json:
-        emit_statement("sales", answer)
+        emit_response("sales", answer)
         return
     lines = [to_sale(line, names) for line in answer.statement.lines]
     print_list(
@@ -88,7 +88,7 @@ def sales(who: WhoArgument, query: Query) -> None:
         ("until", lambda line: time_text(line.deadline_ms)),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'sale')} at height {answer.height}")
+    echo(f"{counted(len(lines), 'sale')} at height {answer.height}")
 
 
 @command
@@ -100,7 +100,7 @@ def show(
     from p2pledger.client.api.features.restrictions import resolve_sale, to_sale
     from p2pledger.engine.rpc.connection import RequestFailed
 
-    async def ask(client: Queries, _: Names) -> tuple[Viewed[SaleLine], str]:
+    async def fetch(client: Queries, _: Names) -> tuple[Viewed[SaleLine], str]:
         found = await resolve_sale(client, sale)
         if found.statement.action:
             with suppress(RequestFailed):  # The action may have retired before the sale.
@@ -108,9 +108,9 @@ def show(
                 return found, f"{merger.status}: {merger.next}"
         return found, ""
 
-    (answer, takeover), names = query.read(ask)
+    (answer, takeover), names = query.read(fetch)
     if query.as_json:
-        emit_statement("sale", answer)
+        emit_response("sale", answer)
         return
     line = to_sale(answer.statement, names)
     _print_facts(
@@ -131,4 +131,4 @@ def show(
         }
     )
     if line.status in _NEXT_STEPS:
-        say(f"With 'p2pledger company sale', {_NEXT_STEPS[line.status]}.")
+        echo(f"With 'p2pledger company sale', {_NEXT_STEPS[line.status]}.")

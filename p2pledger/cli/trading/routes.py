@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import command, emit, listing, say, short_id
+from p2pledger.cli.output import command, echo, emit, listing, short_id
 from p2pledger.cli.shared.approvals import find_repeated_request, report_request
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.sending import Ending, Sending, find_repeated, report_ending
@@ -105,7 +105,7 @@ def _print_route(route: Route) -> None:
     for asset, amount in route.surplus.items():
         print(f"the payer keeps  {amount:,f} {asset}")
     if not route.is_exhaustive:
-        say("The search was cut short, so a cheaper route may exist.")
+        echo("The search was cut short, so a cheaper route may exist.")
 
 
 def _to_json(route: Route) -> dict[str, Any]:

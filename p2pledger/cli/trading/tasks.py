@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.layout import ABOUT_TASKS
-from p2pledger.cli.output import Column, counted, list_command, listing, print_list, say
+from p2pledger.cli.output import Column, counted, echo, list_command, listing, print_list
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import (
     PublicQuery,
     Query,
     WhoArgument,
     day_text,
-    emit_statement,
+    emit_response,
     plain_of,
     time_text,
     who_text,
@@ -34,7 +34,7 @@ def tasks(who: WhoArgument, query: Query) -> None:
     """
     answer, names = query.read(lambda client, names: client.tasks(account_named_by(names, who)))
     if query.as_json:
-        emit_statement("tasks", answer)
+        emit_response("tasks", answer)
         return
     lines = answer.statement.lines
     print_list(
@@ -47,8 +47,8 @@ def tasks(who: WhoArgument, query: Query) -> None:
     )
     for kinds, hint in ABOUT_TASKS.items():
         if any(line.what in kinds.split() for line in lines):
-            say(hint)
-    say(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")
+            echo(hint)
+    echo(f"{counted(len(lines), 'task')} for {who} at height {answer.height}, {time_text(answer.statement.time_ms)}")
 
 
 @list_command
@@ -68,11 +68,11 @@ def breaks(
     named = asset_id(asset) if asset else b""
     answer, _ = query.read(lambda client, names: client.breaks(named, with_closed=with_closed))
     if query.as_json:
-        emit_statement("breaks", answer)
+        emit_response("breaks", answer)
         return
     lines = answer.statement.lines
     print_list(lines, *_break_columns(), is_quiet=True)
-    say(f"{counted(len(lines), 'break')} at height {answer.height}")
+    echo(f"{counted(len(lines), 'break')} at height {answer.height}")
 
 
 def break_table(lines: Sequence[BreakLine]) -> str:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.shared.views import CurrentQuery
 from p2pledger.primitives.errors import InvalidInput
 
@@ -41,24 +41,24 @@ def terms(
     if len(fields) < len(key or ()) or not all("=" in each for each in key or ()):
         raise InvalidInput("give each field once, as FIELD=VALUE", code="usage")
 
-    async def ask(client: Queries, names: Names) -> list[dict[str, Any]]:
-        form = (*key_fields(kind), *term_fields(kind))
+    async def fetch(client: Queries, names: Names) -> list[dict[str, Any]]:
+        schema = (*key_fields(kind), *term_fields(kind))
         found = await _fetch_versions(client, kind, fields, names)
         return [
-            format_fields(tuple([each for each in form if each.name in one]), one, names)
+            format_fields(tuple([each for each in schema if each.name in one]), one, names)
             | ({"status": status} if status else {})
             for one, status in found
         ]
 
-    versions, _ = query.read(ask)
+    versions, _ = query.read(fetch)
     if not versions:
-        say("there is no such record")
+        echo("there is no such record")
     if query.as_json:
         emit("p2pledger.terms/1", {"versions": versions})
     elif versions:
         print("\n\n".join(format_columns(list(field_rows(each))) for each in versions))
     if len(versions) > 1:
-        say("A pending change or later business gives the record several versions.")
+        echo("A pending change or later business gives the record several versions.")
     if not versions:
         raise SystemExit(1)
 
@@ -91,7 +91,7 @@ async def _fetch_versions(
     from p2pledger.primitives.notation.amendments import parse_key
     from p2pledger.primitives.responses.amendments import AMENDED_TERMS_VIEW, AmendedTerms
     from p2pledger.primitives.schema.amendments import key_fields, term_fields
-    from p2pledger.primitives.schema.forms import Operation, operation_name
+    from p2pledger.primitives.schema.schemas import Operation, operation_name
 
     key_form, is_operation = key_fields(kind), issubclass(kind, Operation)
     key_names = [field.name for field in key_form]

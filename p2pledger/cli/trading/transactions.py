@@ -11,14 +11,14 @@ import typer
 
 from p2pledger.cli.confidential.shared import ConfidentialOption, is_confidential, settle
 from p2pledger.cli.options import Common, KeyOption, Only
-from p2pledger.cli.output import command, emit, say
+from p2pledger.cli.output import command, echo, emit
 from p2pledger.cli.shared.sending import Ending, Sending
 from p2pledger.cli.usage import AmountCommand, native_money
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 app = typer.Typer(help="Send transactions.", no_args_is_help=True)
 _Paying = Annotated[
@@ -65,11 +65,11 @@ def transfer(
             ),
         )
         return
-    giver, receiver, named = remote.consortium.account(source), remote.consortium.account(target), asset_id(asset)
+    deliverer, receiver, named = remote.consortium.account(source), remote.consortium.account(target), asset_id(asset)
     text = parse_scalar(Transfer.form[-1], reference, Names())
 
     def operations(decimals: dict[bytes, int]) -> Sequence[Operation]:
-        return [Transfer(giver, receiver, named, parse_amount(amount, decimals[named], asset), text)]
+        return [Transfer(deliverer, receiver, named, parse_amount(amount, decimals[named], asset), text)]
 
     replace(sending, once=once).send(remote, [source], [named], operations)
 
@@ -114,12 +114,12 @@ def trade(
             ),
         )
         return
-    giver, payer = remote.consortium.account(seller), remote.consortium.account(buyer)
+    deliverer, payer = remote.consortium.account(seller), remote.consortium.account(buyer)
     delivered, paid = asset_id(security), asset_id(money)
 
     def operations(decimals: dict[bytes, int]) -> Sequence[Operation]:
         return delivery_versus_payment(
-            seller=giver,
+            seller=deliverer,
             buyer=payer,
             security=delivered,
             quantity=parse_amount(quantity, decimals[delivered], security),
@@ -180,11 +180,11 @@ def finality(
     named = asset_id(asset)
     operation = SetFinality(named, confirmations)
 
-    async def ask() -> tuple[bytes, bytes | None]:
+    async def query() -> tuple[bytes, bytes | None]:
         async with remote.connect(node=sending.node) as client:
             return await keeper_of(client, named), await issuer_of(client, named)
 
-    keeper, issuer = trio.run(ask)
+    keeper, issuer = trio.run(query)
     first = issuer or keeper
     signers = [remote.signer_for(first) or remote.signer_for(keeper) or remote.names.name_of(first) or first.hex()]
     sending.send(remote, signers, [named], lambda decimals: [operation])
@@ -301,12 +301,12 @@ def show(
         emit("p2pledger.tx.show/1", {**values, "final_height": final_height})
     elif line is None:
         print(f"not found  {wanted.hex()}")
-        say(f"not on the ledger at height {final_height} as valid until height {valid_until}")
+        echo(f"not on the ledger at height {final_height} as valid until height {valid_until}")
         if final_height < valid_until:
-            say("it may still become final; is --valid-until the height that was printed when it was sent?")
+            echo("it may still become final; is --valid-until the height that was printed when it was sent?")
         else:
-            say("it can no longer become final; one that was final long ago is not remembered under its id")
+            echo("it can no longer become final; one that was final long ago is not remembered under its id")
     else:
-        Ending(wanted, valid_until, line.height, line.code, line.operation, line.rule, labels=labels).tell()
+        Ending(wanted, valid_until, line.height, line.code, line.operation, line.rule, labels=labels).print_outcome()
     if line is None or line.code != 0:
         raise SystemExit(1)

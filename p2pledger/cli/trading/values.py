@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pledger.cli.output import counted, list_command, print_list, say
+from p2pledger.cli.output import counted, echo, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
-from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text
+from p2pledger.cli.shared.views import Query, WhoArgument, emit_response, time_text
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.primitives.text.dates import day_text
 
@@ -38,7 +38,7 @@ def values(
 
     answer, _ = query.read(fetch)
     if query.as_json:
-        emit_statement("values", answer)
+        emit_response("values", answer)
         return
     lines = answer.statement.lines
     print_list(
@@ -51,4 +51,4 @@ def values(
         ("corrected from", lambda line: "; ".join(f"{each.value} ({each.reason})" for each in line.superseded)),
         is_quiet=True,
     )
-    say(f"{counted(len(lines), 'value')} of {who} at height {answer.height}")
+    echo(f"{counted(len(lines), 'value')} of {who} at height {answer.height}")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
-from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
+from p2pledger.cli.output import ExitCode, command, counted, echo, emit, table
 from p2pledger.cli.shared.sending import PlainSending
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def _print_problems(report: Report) -> None:
         alike[problem.key, problem.cause].append(problem)
     for first, *others in alike.values():
         print(f"{first}" + f" (also in {counted(len(others), 'other venue')})" * bool(others), flush=True)
-    say(f"{counted(len(alike), 'problem')}; nothing was sent")
+    echo(f"{counted(len(alike), 'problem')}; nothing was sent")
 
 
 def _print_steps(report: Report) -> None:
@@ -91,12 +91,12 @@ def _print_steps(report: Report) -> None:
     counts = report.counts
     print(", ".join(f"{counts[status]:,} {status}" for status in Status if counts[status]), flush=True)
     if report.is_dry_run:
-        say("dry run: nothing was sent")
+        echo("dry run: nothing was sent")
     if counts[Status.EXTRA]:
-        say("Extra entries are only on the ledger. --prune removes them.")
+        echo("Extra entries are only on the ledger. --prune removes them.")
     if names := report.waits_for:
         more = f" and {len(names) - _MAX_NAMED:,} more" * (len(names) > _MAX_NAMED)
-        say(escape_invisible(f"NOT COMPLETE: the same command must be run by {', '.join(names[:_MAX_NAMED])}{more}"))
+        echo(escape_invisible(f"NOT COMPLETE: the same command must be run by {', '.join(names[:_MAX_NAMED])}{more}"))
 
 
 @command
@@ -156,6 +156,6 @@ def conformance(
         rows = [(one.name, "FAILED" if one.name in failed else one.result, one.found) for one in checks]
         print(table(("step", "", "found"), rows), flush=True)
         for check in filter(lambda check: check.advice, checks):
-            say(escape_invisible(f"  {check.name}: {check.advice}"))
+            echo(escape_invisible(f"  {check.name}: {check.advice}"))
     if failed:
         raise SystemExit(ExitCode.FAILED)

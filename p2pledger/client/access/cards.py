@@ -115,10 +115,10 @@ class InstitutionCard:
         return [f"the {name} of {self.name} has no effect for a {self.kind}" for name, on in fields_given.items() if on]
 
     def toml(self) -> str:
-        told = {name: value for name, value in asdict(self).items() if value}
+        values = {name: value for name, value in asdict(self).items() if value}
         if not self.is_validator and self.weight == 1:
-            del told["weight"]
-        return "[[members]]\n" + toml_lines(told)
+            del values["weight"]
+        return "[[members]]\n" + toml_lines(values)
 
     @classmethod
     def of(cls, table: Mapping[str, Any]) -> InstitutionCard:

@@ -84,7 +84,7 @@ async def request(
     running_state(directory)
     sock = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
     try:
-        with trio.move_on_after(timeout_s) as patience:
+        with trio.move_on_after(timeout_s) as timeout:
             with socket_path(directory) as name:
                 await sock.connect(name)
             stream = trio.SocketStream(sock)
@@ -102,9 +102,11 @@ async def request(
         ) from None
     finally:
         sock.close()
-    if patience.cancelled_caught:
+    if timeout.cancelled_caught:
         raise InvalidInput(f"{do} {node} took longer than {timeout_s:g} s", where=str(directory), code="timeout")
     if "error" in answer:
-        told = answer["error"]
-        raise InvalidInput(told["what"], where=told["where"], why=told["why"], hint=told["hint"], code=told["code"])
+        reported = answer["error"]
+        raise InvalidInput(
+            reported["what"], where=reported["where"], why=reported["why"], hint=reported["hint"], code=reported["code"]
+        )
     return str(answer.get("note", ""))

@@ -396,17 +396,19 @@ def verify_founder_signatures(founding: FoundingFile, signatures: Sequence[Signa
         if one.text != founding.text:
             others.setdefault(one.text, []).append(one.founder)
     if others:
-        told = []
+        reported = []
         for text, names in others.items():
             found = FoundingFile.parse(text, f"the signature of {names[0]}").differences(founding) or [
                 "the layout differs"
             ]
             more = [f"{len(found) - _MAX_SHOWN_DIFFERENCES} more"] if len(found) > _MAX_SHOWN_DIFFERENCES else []
-            told.append(f"{', '.join(names)} signed a file in which {'; '.join(found[:_MAX_SHOWN_DIFFERENCES] + more)}")
+            reported.append(
+                f"{', '.join(names)} signed a file in which {'; '.join(found[:_MAX_SHOWN_DIFFERENCES] + more)}"
+            )
         hint = "Agree on one file, and let those who signed another sign again"
         raise P2PLedgerError(
             "the founders have signed different founding files",
-            why=" | ".join(told),
+            why=" | ".join(reported),
             hint=hint,
             code="founders_disagree",
         )

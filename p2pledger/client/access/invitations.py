@@ -37,7 +37,7 @@ from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 

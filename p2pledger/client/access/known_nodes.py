@@ -38,11 +38,11 @@ class KnownNodes:
         if answer.code:
             return
         contacts = self._contacts
-        told = [Contact.decode(values) for values in answer.result[:_MAX_NODES]]
-        if not [one for one in told if contacts.add_if_newer(one, self._network_id)]:
+        reported = [Contact.decode(values) for values in answer.result[:_MAX_NODES]]
+        if not [one for one in reported if contacts.add_if_newer(one, self._network_id)]:
             return
         # Former validators stay at the end of the list, since this node may be the one that is out of date.
-        listed = {one.key: contacts.by_key[one.key] for one in told if one.key in contacts.by_key}
+        listed = {one.key: contacts.by_key[one.key] for one in reported if one.key in contacts.by_key}
         contacts.by_key = dict(islice((listed | contacts.by_key).items(), _MAX_NODES))
         if self._directory is not None:
             with suppress(OSError):  # In a read-only directory each process learns them again.

@@ -36,11 +36,11 @@ _DISCOVERY_TIMEOUT_S: Final = 3.0
 
 async def health_of(own_node: Queries) -> Health:
     [text] = await own_node.query("health")
-    told = parse_json(str(text))
-    told["unheard"] = tuple(told["unheard"])
+    reported = parse_json(str(text))
+    reported["unheard"] = tuple(reported["unheard"])
     for name, kind in ("connected", PeerHealth), ("latencies", StageLatency), ("performance", PeerPerformance):
-        told[name] = tuple(kind(*(line[item.name] for item in fields(kind))) for line in told.get(name, ()))
-    return Health(**{item.name: told[item.name] for item in fields(Health) if item.name in told})
+        reported[name] = tuple(kind(*(line[item.name] for item in fields(kind))) for line in reported.get(name, ()))
+    return Health(**{item.name: reported[item.name] for item in fields(Health) if item.name in reported})
 
 
 def other_endpoints(institution: Institution) -> list[tuple[str, Endpoint]]:

@@ -296,12 +296,12 @@ class RemoteNetwork:
         failure.why = describe_node_faults(self._node_states()) or failure.why
         raise failure
 
-    def _add_index_hint(self, error: P2PLedgerError, asked: str) -> None:
+    def _add_index_hint(self, error: P2PLedgerError, requested: str) -> None:
         """Add to a "no index" error the names of the nodes that do keep an index."""
         folders = {one.name: node_directory(self.directory, one.name) for one in self._node_states()}
         with suppress(P2PLedgerError):  # Another node's files may be unreadable.
             keepers = [name for name, folder in folders.items() if load_config(folder).index]
-            if keepers and asked not in keepers:
+            if keepers and requested not in keepers:
                 error.hint = f"Ask again with --node {' or --node '.join(keepers)}"
 
 

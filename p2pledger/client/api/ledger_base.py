@@ -67,7 +67,7 @@ from p2pledger.primitives.notation.parser import parse_operation, try_parse_oper
 from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of, number_text, parse_amount
 from p2pledger.primitives.text.display import html_table
 from p2pledger.primitives.text.typed_text import ignore_note
@@ -492,14 +492,14 @@ class LedgerBase:
             from p2pledger.client.api.preparing.affirming import build_affirmation
 
             return await build_affirmation(self.client, names, plain)
-        plan, say, salt = lookup_plan(name), ignore_note, os.urandom(16)
-        operation = try_parse_operation(name, plain, names, say, salt) if plan.is_self_contained else None
+        plan, echo, salt = lookup_plan(name), ignore_note, os.urandom(16)
+        operation = try_parse_operation(name, plain, names, echo, salt) if plan.is_self_contained else None
         if operation is None:
             if "policy" in plain:  # Another process may have made or rotated a key since the last read.
                 names = replace(names, keys=self._resolver.read_key_files())
             plain, names = await expand_references(self.client, names, name, plain, self._resolver.keypairs)
-            operation = try_parse_operation(name, plain, names, say, salt) or parse_with_defaults(
-                name, plain, lambda fields: parse_operation(name, fields, replace(names, say=say), salt)
+            operation = try_parse_operation(name, plain, names, echo, salt) or parse_with_defaults(
+                name, plain, lambda fields: parse_operation(name, fields, replace(names, echo=echo), salt)
             )
         if plan.name == "instruct":
             return await SideDefaults().apply(self.client, operation, plain)
@@ -682,8 +682,8 @@ async def build_draft(
     window = client.genesis.parameters.replay_window
     stamped = await with_stamp(client, operations, once, accounts[0])
     transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
-    asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
-    return Draft(transaction, asked, names=await names_with_descriptions(client, names, operations))
+    requested = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
+    return Draft(transaction, requested, names=await names_with_descriptions(client, names, operations))
 
 
 def normalise_value(name: str, value: Any) -> Any:

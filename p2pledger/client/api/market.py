@@ -70,15 +70,15 @@ class Market(Operations[_T]):
         def operation(*, once: str = NO_KEY, timeout_s: float = 60.0, **fields: Any) -> _T:
             return do(name, once=once, timeout_s=timeout_s, **fields)
 
-        form = stated_fields(kind)
-        told = [f"{field.name}: {describe_expected(field)}" for field in form]
+        schema = stated_fields(kind)
+        reported = [f"{field.name}: {describe_expected(field)}" for field in schema]
         if name == OPERATION_WITH_ZONE:
-            told.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
-        told += [f"{field}: {text}" for field, text in EXTRA_FIELDS.get(name, {}).items()]
+            reported.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
+        reported += [f"{field}: {text}" for field, text in EXTRA_FIELDS.get(name, {}).items()]
         operation.__name__ = operation.__qualname__ = name
-        operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(kind), "\n".join(told)]))
+        operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(kind), "\n".join(reported)]))
         implied = IMPLIED_FIELDS.get(name, ("", ""))[1].split()
-        is_optional = {field.name: is_optional_field(kind, field) or field.name in implied for field in form}
+        is_optional = {field.name: is_optional_field(kind, field) or field.name in implied for field in schema}
         is_optional |= dict.fromkeys(EXTRA_FIELDS.get(name, ()), True)
         fields = [
             Parameter(field, Parameter.KEYWORD_ONLY, default=None if optional else Parameter.empty)

@@ -19,7 +19,7 @@ from p2pledger.primitives.reasons import (
     Reason,
     reason_message,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.display import html_table
 
 _RECEIPT: Final = Struct(">HH")

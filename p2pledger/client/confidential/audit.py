@@ -97,9 +97,9 @@ async def audit_pool(client: Client, asset: bytes) -> PoolAudit:
 _Listing = tuple[int, PoolLine, dict[bytes, bytes]]
 
 
-async def _try_list_notes(asked: Queries, asset: bytes) -> _Listing | None:
+async def _try_list_notes(queries: Queries, asset: bytes) -> _Listing | None:
     """Return a height, the pool, and its commitments by note. None if the pool changed between two pages."""
-    first = await asked.view(Notes, "notes", asset, b"")
+    first = await queries.view(Notes, "notes", asset, b"")
     page, pool, commitments = first.statement, first.statement.pool, dict[bytes, bytes]()
     while True:
         if _totals(page.pool) != _totals(pool):
@@ -108,7 +108,7 @@ async def _try_list_notes(asked: Queries, asset: bytes) -> _Listing | None:
         commitments |= {line.id: _commitment(line) for line in page.notes}
         if not page.next or not before < len(commitments) <= pool.notes:
             return first.height, pool, commitments
-        page = (await asked.view(Notes, "notes", asset, page.next)).statement
+        page = (await queries.view(Notes, "notes", asset, page.next)).statement
 
 
 async def _list_all_notes(client: Client, asset: bytes) -> _Listing:

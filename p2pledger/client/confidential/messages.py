@@ -38,7 +38,7 @@ from p2pledger.primitives.hashing import CONSENT_TAG
 from p2pledger.primitives.market.confidential import MAX_INPUTS
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.schema.field_types import Account, Approval, AssetName, Digest, Reference
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 
 MAX_REQUEST_BYTES: Final = 65_536
 MAX_RESPONSE_BYTES: Final = 262_144

@@ -172,8 +172,8 @@ class Feed:
 
     async def monitor_lag(self) -> NoReturn:
         """Ask the other nodes in turn for a certified height, and leave a node that does not reach it in time."""
-        turn, patience_s = 0, REQUEST_TIMEOUT_S
-        await trio.sleep(patience_s)
+        turn, max_wait_s = 0, REQUEST_TIMEOUT_S
+        await trio.sleep(max_wait_s)
         while True:
             session, heard, turn = self._session, 0, turn + 1
             if session and (others := [place for place in self._endpoints() if place != session[0]]):
@@ -185,12 +185,12 @@ class Feed:
                         self.known_count = max(self.known_count, row.count)
                     finally:
                         other.end_node_session()
-            await trio.sleep(patience_s)
+            await trio.sleep(max_wait_s)
             if session and session is self._session and self._is_fetching and self._height < heard:
                 session[1].end_node_session()
-                patience_s *= 2  # The backlog may be long, and a faulty node may have spoilt its beginning.
+                max_wait_s *= 2  # The backlog may be long, and a faulty node may have spoilt its beginning.
             elif self._height >= heard > 0:
-                patience_s = REQUEST_TIMEOUT_S
+                max_wait_s = REQUEST_TIMEOUT_S
 
     def close(self) -> None:
         self._disconnect()

@@ -459,7 +459,7 @@ class ChainEngine(Engine):
                 self._new_orphan_count += parent is None
                 self.counters["orphan_dropped"] += self._orphans.add(block, sender)
                 continue
-            verdict = self._find_linkage_fault(block.header, parent.ref) or self._rule.judge(
+            verdict = self._find_linkage_fault(block.header, parent.ref) or self._rule.validate(
                 block.header, parent.ref, standing
             )
             if isinstance(verdict, str):
@@ -979,7 +979,7 @@ class ChainEngine(Engine):
         standing = self._eligibility_after(parent.ref.id)
         assert standing is not None
         fault = self._find_format_fault(replace(block, seal=bytes(64))) or self._find_linkage_fault(header, parent.ref)
-        verdict = fault or self._rule.judge(header, parent.ref, standing)
+        verdict = fault or self._rule.validate(header, parent.ref, standing)
         if isinstance(verdict, str):
             self.counters[f"own_{verdict}"] += 1
             producer.skip_slot(parent.ref.id, header.view)

@@ -85,7 +85,7 @@ class DposRule:
             return "bad_commitment"
         return None if 1 <= proof.confirm_from <= header.height + 1 else "bad_confirm_range"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
+    def validate(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return weight 1, or a fault: ``wrong_order``, ``wrong_proposer``, ``reveal_missing``, ``reveal_not_due`` or
         ``bad_reveal``.
         """

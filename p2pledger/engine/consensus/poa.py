@@ -63,7 +63,7 @@ class PoaRule:
             return "malformed_proof"
         return None if 1 <= confirm_from <= header.height + 1 else "bad_confirm_range"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
+    def validate(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the block's weight, or a fault: ``removed_authority``, ``wrong_proposer``, ``twice_out_of_turn``,
         ``wrong_order`` or ``bad_confirm_range``.
         """

@@ -73,7 +73,7 @@ class PosRule:
     def form(self, header: Header) -> str | None:
         return None if len(header.proof) == 32 else "malformed_proof"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
+    def validate(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the coin-age consumed, or a fault: ``unknown_stake``, ``wrong_proposer``, ``no_coin_age`` or
         ``bad_stake_proof``.
         """

@@ -61,7 +61,7 @@ class PowRule:
     def form(self, header: Header) -> str | None:
         return None if len(header.proof) == NONCE_BYTES else "malformed_proof"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
+    def validate(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the weight of the target that was met, or ``not_enough_work``."""
         assert isinstance(standing, PowEligibility)
         return weight_of_target(standing.target) if work_hash(header) <= standing.target else "not_enough_work"

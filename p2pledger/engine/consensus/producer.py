@@ -107,8 +107,8 @@ class Producer:
             return self._clock.start_ms(first + 1)
         if now_ms < turn.at_ms:
             return turn.at_ms
-        wanted, asked = (head.ref.id, turn.slot), self._build_request
-        if (asked is None or (asked.parent.id, asked.view) != wanted) and self._declined != wanted:
+        wanted, requested = (head.ref.id, turn.slot), self._build_request
+        if (requested is None or (requested.parent.id, requested.view) != wanted) and self._declined != wanted:
             confirm_from = self._first_height_to_confirm(head, final_height, turn, standing)
             self._request_block(head, turn, confirm_from, standing, max(now_ms, turn.at_ms))
         return self._clock.start_ms(turn.slot + 1)
@@ -123,15 +123,15 @@ class Producer:
 
     def on_built(self, built: BlockBuilt, head: TreeBlock, now_ms: int) -> Block | None:
         """Handle the node's answer to ``BuildBlock``. Return the block if it should be sealed now."""
-        asked = self._build_request
-        if asked is None or built.view != asked.view:
+        requested = self._build_request
+        if requested is None or built.view != requested.view:
             self._counters["stale_build"] += 1
             return None
         if built.block is None:
-            self._build_request, self._declined = None, (asked.parent.id, asked.view)
+            self._build_request, self._declined = None, (requested.parent.id, requested.view)
             return None
         header = built.block.header
-        if header.parent != asked.parent.id or header.proof != asked.proof or head.ref.id != header.parent:
+        if header.parent != requested.parent.id or header.proof != requested.proof or head.ref.id != header.parent:
             self._counters["stale_build"] += 1
             return None
         self._build_request = None
@@ -226,7 +226,7 @@ class Producer:
         header = replace(search.block.header, proof=done.nonce.to_bytes(NONCE_BYTES, "big"))
         standing = self._eligibility_after(header.parent)
         assert standing is not None
-        if isinstance(self._rule.judge(header, head.ref, standing), str):
+        if isinstance(self._rule.validate(header, head.ref, standing), str):
             # Found for a template that was replaced meanwhile.
             self._counters["stale_work"] += 1
             return None

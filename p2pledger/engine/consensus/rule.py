@@ -83,7 +83,7 @@ class ProducerRule(Protocol):
         """Return why a header's proof is malformed regardless of the state, or None."""
         ...
 
-    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
+    def validate(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the weight of a block on an executed parent, or the reason why it is invalid there."""
         ...
 

@@ -188,8 +188,8 @@ class Tally:
             for kind in _CONFLICTING_KINDS[certificate.kind]:
                 slot = self._slots.get((kind, signer))
                 if slot is not None and slot.vote.block != certificate.block:
-                    said = replace(slot.vote, kind=certificate.kind, block=certificate.block, signature=signature)
-                    found += self._report_equivocation(slot, said)
+                    stated = replace(slot.vote, kind=certificate.kind, block=certificate.block, signature=signature)
+                    found += self._report_equivocation(slot, stated)
         return found
 
     def _track_voted_block(self, block: bytes) -> None:
@@ -212,8 +212,8 @@ class Tally:
             if certificate.kind in _CONFLICTING_KINDS[vote.kind] and certificate.block != vote.block:
                 signature = dict(certificate.signatures).get(vote.signer)
                 if signature is not None:
-                    said = replace(vote, kind=certificate.kind, block=certificate.block, signature=signature)
-                    found += self._report_equivocation(slot, said)
+                    stated = replace(vote, kind=certificate.kind, block=certificate.block, signature=signature)
+                    found += self._report_equivocation(slot, stated)
         return found
 
     def _report_equivocation(self, slot: _VoteSlot, conflicting: Vote) -> list[Effect]:

@@ -6,7 +6,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.chain.messages import Addresses, Message
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 
 MAX_ITEMS: Final = 4_096
 """The maximum length of a list in one message."""

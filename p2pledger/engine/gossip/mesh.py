@@ -103,7 +103,7 @@ class Mesh:
         self._warn = warn
         # All neighbours may push at once, and a payload refused for lack of shared room would be lost.
         self._relay = Relay(
-            keypair.public_key, relays=False, patience_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
+            keypair.public_key, relays=False, timeout_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
         )
         self._relay.is_caching = False
         self._is_ordered = is_ordered

@@ -56,7 +56,7 @@ from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
-from p2pledger.primitives.schema.forms import ListOf, Record
+from p2pledger.primitives.schema.schemas import ListOf, Record
 
 MAX_FINALITY_BYTES: Final = 64 * 1024 * 1024
 _MAX_VALIDATOR_PROOFS: Final = 100_000

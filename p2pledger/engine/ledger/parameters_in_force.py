@@ -20,7 +20,7 @@ from p2pledger.primitives.chain.parameters import (
     Parameters,
 )
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.schemas import (
     SchemaRecord,
     conversion_of,
     generate_function,
@@ -203,7 +203,7 @@ def _decode_values(row: bytes, what: str) -> tuple[Value, ...]:
 
 
 class TableRow(SchemaRecord):
-    """Base of the rows that are encoded as a row version and their fields (``schema/forms.py``).
+    """Base of the rows that are encoded as a row version and their fields (``schema/schemas.py``).
 
     Each rules version that adds fields (`since(5)`) makes the next row version. A row is written in the first one that
     holds it (``schema/growth.py``). The C core leaves a row version that it does not know to the rules in Python.

@@ -163,7 +163,7 @@ class Discovery:
             return None
         known.answered_ms = now_ms
         asker = known.remote
-        told = self.book.sample(
+        reported = self.book.sample(
             MAX_ADDRESSES, now_ms, lambda entry: asker is None or entry.endpoint.scope >= asker.scope
         )
         if port and asker is not None and not known.is_dialled:
@@ -173,7 +173,7 @@ class Discovery:
                 known.endpoint = endpoint
                 self.book.add_reported(endpoint, endpoint, now_ms)
                 self.changes += 1
-        return Addresses(tuple(endpoint.encode() for endpoint in told if endpoint != known.endpoint))
+        return Addresses(tuple(endpoint.encode() for endpoint in reported if endpoint != known.endpoint))
 
     def on_addresses(self, key: bytes, message: Addresses, now_ms: int) -> None:
         """Store received addresses. Raises PeerFault ``unasked`` if none were requested, ``malformed`` if invalid."""

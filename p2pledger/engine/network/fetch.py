@@ -138,7 +138,7 @@ class Fetcher:
             wanted.due_ms = now_ms + min(max_wait_ms or _TIMEOUT_MS, _TIMEOUT_MS)
             by_peer.setdefault(wanted.requested_from, []).append(item)
         requests = []
-        for peer, asked in by_peer.items():
-            for at in range(0, len(asked), _MAX_ITEMS_PER_REQUEST):
-                requests.append(Request(peer, tuple(asked[at : at + _MAX_ITEMS_PER_REQUEST])))
+        for peer, requested in by_peer.items():
+            for at in range(0, len(requested), _MAX_ITEMS_PER_REQUEST):
+                requests.append(Request(peer, tuple(requested[at : at + _MAX_ITEMS_PER_REQUEST])))
         return requests

@@ -124,9 +124,9 @@ class HistoryGaps(PeerProtocol):
             return False
         questions = {(session.number, epoch): session for session in self._host.nodes.values()}
         self._proof_requests.intersection_update(questions)
-        for question, session in questions.items():
-            if question not in self._proof_requests:
-                self._proof_requests.add(question)
+        for query, session in questions.items():
+            if query not in self._proof_requests:
+                self._proof_requests.add(query)
                 self._send_query(session, Query(epoch, "turns", (epoch, 0)))
                 return True
         return False

@@ -128,9 +128,9 @@ class HeaviestChainExchange(BlockExchange):
         return self._node.has_block(block_id) or block_id == self._genesis_id
 
     def _request_branch(self, session: PeerSession, block_id: bytes) -> None:
-        asked = self._branches.request_branch(session.key, block_id, self._host.now_ms)
-        if asked is not None:
-            self._host.send(session, WantBranch(asked, MAX_BRANCH_PIECE_BLOCKS))
+        requested = self._branches.request_branch(session.key, block_id, self._host.now_ms)
+        if requested is not None:
+            self._host.send(session, WantBranch(requested, MAX_BRANCH_PIECE_BLOCKS))
 
     def _is_far_ahead(self, session: PeerSession) -> bool:
         """Return whether this peer is too far ahead for a branch, so that the chain must first be synced from below."""
@@ -177,9 +177,11 @@ class HeaviestChainExchange(BlockExchange):
     def request_missing_blocks(self) -> None:
         host, node = self._host, self._node
         self._branches.expire_overdue(host.now_ms)
-        asked = self._sync.next_request(host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed)
-        if asked is not None:
-            host.send(asked[0], WantChain(asked[1], MAX_SYNC_BLOCKS))
+        requested = self._sync.next_request(
+            host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed
+        )
+        if requested is not None:
+            host.send(requested[0], WantChain(requested[1], MAX_SYNC_BLOCKS))
         self._fetch_heads()
         if not node.may_produce:
             self._start_producing_if_ready()

@@ -93,8 +93,10 @@ class LastVotes(PeerProtocol):
         if not self.is_querying:
             return
         self._answered.add(session.key)
-        told = () if answer.code else Fields(answer.result, what=LAST_VOTE, count=1).binaries("votes", most=_MAX_VOTES)
-        for vote in map(Vote.decode, told):
+        reported = (
+            () if answer.code else Fields(answer.result, what=LAST_VOTE, count=1).binaries("votes", most=_MAX_VOTES)
+        )
+        for vote in map(Vote.decode, reported):
             message = vote.message(self._host.genesis.network_id)
             if self._is_missing_from_log(vote) and verify(self._node.keypair.public_key, vote.signature, message):
                 self.is_log_incomplete = True

@@ -58,10 +58,10 @@ class PeerReports(PeerProtocol):
         session.questions.remove(REQUEST_ID)
         if answer.code:
             return True
-        told = NodeRelease.decode(answer.result)
-        session.release = told
-        if told.time_ms is not None:
-            session.clock_offsets_ms = told.time_ms - self._host.now_ms, told.time_ms - session.release_asked_ms
+        reported = NodeRelease.decode(answer.result)
+        session.release = reported
+        if reported.time_ms is not None:
+            session.clock_offsets_ms = reported.time_ms - self._host.now_ms, reported.time_ms - session.release_asked_ms
             lag_blocks = max(0, height - session.final_height)
             if session.last_report and session.last_report[1] >= _CATCHING_UP_BLOCKS:
                 session.lagging_until_ms = self._host.now_ms + _RECOVERY_MS

@@ -186,14 +186,14 @@ class Relay:
         *,
         relays: bool,
         degree: int = 6,
-        patience_ms: int = _TIMEOUT_MS,
+        timeout_ms: int = _TIMEOUT_MS,
         shuns: bool = True,
         max_incomplete_bytes: float = _MAX_INCOMPLETE_BYTES,
     ) -> None:
         self._key = key
         self._is_forwarding = relays
         self._degree = degree
-        self._timeout_ms = patience_ms
+        self._timeout_ms = timeout_ms
         self._ban_threshold = _BAN_THRESHOLD if shuns else -inf
         self._max_incomplete_bytes = max_incomplete_bytes
         self._draw_count = 0

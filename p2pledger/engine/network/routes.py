@@ -330,14 +330,14 @@ class Routes:
         if session.distance_ms != before_ms:
             session.is_near, self._engine = session.distance_ms <= NEAR_ROUND_TRIP_MS, None
 
-    def on_batch_fetched(self, digest: bytes, size_bytes: int, asked: bytes, asked_ms: int) -> None:
+    def on_batch_fetched(self, digest: bytes, size_bytes: int, requested: bytes, asked_ms: int) -> None:
         """Time the leader's answer to a request for a proposed batch.
 
         The transfer is excused, since a faulty maker can give large batches to an honest leader alone.
         """
         engine = self._node.simplex
         block = engine.proposed_block
-        if block is not None and block.header.proposer == asked and digest in block.digests:
+        if block is not None and block.header.proposer == requested and digest in block.digests:
             if self._fetched_view != engine.view:
                 self._fetched_view, self._fetched_bytes = engine.view, 0
             self._fetched_bytes += size_bytes

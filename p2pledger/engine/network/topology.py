@@ -67,8 +67,8 @@ class Override:
 
     def apply_to(self, shape: LinkShape) -> LinkShape:
         """Return the shape with these settings applied."""
-        said = {name: getattr(self, name) for name in ("latency_us", "jitter_us", "bytes_per_s", "loss", "window")}
-        return replace(shape, **{name: value for name, value in said.items() if value is not None})
+        stated = {name: getattr(self, name) for name in ("latency_us", "jitter_us", "bytes_per_s", "loss", "window")}
+        return replace(shape, **{name: value for name, value in stated.items() if value is not None})
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,16 +136,16 @@ class Topology:
 
     def is_cut(self, one: str, other: str) -> bool:
         """Return whether the manifest cuts the link between two nodes."""
-        said = [override.cut for override in self._overrides_between(one, other) if override.cut is not None]
-        return bool(said) and said[-1]
+        stated = [override.cut for override in self._overrides_between(one, other) if override.cut is not None]
+        return bool(stated) and stated[-1]
 
     def without_latency(self) -> Topology:
         """Return the same topology without latency and jitter."""
         names = [region.name for region in self.regions]
         # Said of every pair, or the built-in table would be asked; then again what else was said of some.
         pairs = tuple(Override(pair, latency_us=0, jitter_us=0) for pair in combinations_with_replacement(names, 2))
-        said = tuple(replace(override, latency_us=0, jitter_us=0) for override in self.overrides)
-        return replace(self, default=replace(self.default, latency_us=0, jitter_us=0), overrides=pairs + said)
+        stated = tuple(replace(override, latency_us=0, jitter_us=0) for override in self.overrides)
+        return replace(self, default=replace(self.default, latency_us=0, jitter_us=0), overrides=pairs + stated)
 
     def without_bandwidth(self) -> Topology:
         """Return the same topology without bandwidth limits on uplinks and links."""
@@ -209,10 +209,10 @@ def _parse_topology(values: Mapping[str, Any]) -> Topology:
 
 def _check_region_latencies(topology: Topology) -> None:
     """Require a latency for every pair of regions, so that a misspelt region does not get none by accident."""
-    said = {frozenset(item.between) for item in topology.overrides if item.latency_us is not None}
+    stated = {frozenset(item.between) for item in topology.overrides if item.latency_us is not None}
     for number, one in enumerate(topology.regions):
         for other in topology.regions[number + 1 :]:
-            if one_way_ms(one.name, other.name) is None and frozenset((one.name, other.name)) not in said:
+            if one_way_ms(one.name, other.name) is None and frozenset((one.name, other.name)) not in stated:
                 unknown = one.name if one.name not in REGIONS else other.name
                 raise BadConfiguration(
                     f"no latency is given from region {one.name!r} to region {other.name!r}",
@@ -310,23 +310,23 @@ class NodeLinks:
     topology: Topology
     name: str
     chance: RandomGenerator
-    _trouble: LinkFaults = field(default_factory=LinkFaults)
+    _fault: LinkFaults = field(default_factory=LinkFaults)
     _uplink: Uplink = field(init=False)
 
     def __post_init__(self) -> None:
         self._uplink = Uplink(self.topology.uplink_rate(self.name))
 
-    def set_link_faults(self, trouble: LinkFaults) -> None:
+    def set_link_faults(self, fault: LinkFaults) -> None:
         """Replace the injected faults. Links must be created again to apply them."""
-        self._trouble = trouble
-        own = trouble.uplink_bytes_per_s
+        self._fault = fault
+        own = fault.uplink_bytes_per_s
         self._uplink.set_rate(self.topology.uplink_rate(self.name) if own is None else own)
 
     def link_shape(self, target: str) -> LinkShape:
         """Return the shape of the link from this node to another."""
         shape = self.topology.link_shape(self.name, target)
-        loss = shape.loss + (1.0 - shape.loss) * self._trouble.losses.get(target, 0.0)
-        return replace(shape, latency_us=shape.latency_us + self._trouble.delays_us.get(target, 0), loss=loss)
+        loss = shape.loss + (1.0 - shape.loss) * self._fault.losses.get(target, 0.0)
+        return replace(shape, latency_us=shape.latency_us + self._fault.delays_us.get(target, 0), loss=loss)
 
     def make_link(self, target: str) -> Link | None:
         """Return a link for a new session; None if it needs no shaping."""

@@ -248,9 +248,9 @@ class SimplexExchange(BlockExchange):
         ready = {
             each.key: each for each in ahead if each.pacer.ready_ms <= host.now_ms or sync.is_waiting_for(each.key)
         }
-        if asked := sync.next_request(ready, height, height, host.now_ms, node.is_executed):
-            self._requested_height = asked[1]
-            self._request_piece(*asked, min(MAX_SYNC_BLOCKS, 2 * node.parameters.epoch_blocks))
+        if requested := sync.next_request(ready, height, height, host.now_ms, node.is_executed):
+            self._requested_height = requested[1]
+            self._request_piece(*requested, min(MAX_SYNC_BLOCKS, 2 * node.parameters.epoch_blocks))
         if sync.is_waiting:
             self._sync_due_ms = sync.due_ms
         elif ahead:

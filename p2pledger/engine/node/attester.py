@@ -82,4 +82,4 @@ def _has_other_transactions(outcome: Outcome) -> bool:
     """Return whether a block has any transaction other than accepted attestations."""
     if len(outcome) > len(outcome.told):
         return True
-    return not all(told and isinstance(told[0], Attested) for told in outcome.told.values())
+    return not all(reported and isinstance(reported[0], Attested) for reported in outcome.told.values())

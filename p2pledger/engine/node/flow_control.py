@@ -73,15 +73,15 @@ class Backlog:
 class BlockSizeLimit:
     """The size limit of this node's own blocks: the bytes that it can execute in a fraction of a view."""
 
-    def __init__(self, most_bytes: int, least_bytes: int, patience_ms: int) -> None:
+    def __init__(self, most_bytes: int, least_bytes: int, timeout_ms: int) -> None:
         self.size_bytes = self._max_bytes = most_bytes
         self._min_bytes = least_bytes
-        self._execution_budget_ms = patience_ms
+        self._execution_budget_ms = timeout_ms
 
-    def resize(self, most_bytes: int, patience_ms: int) -> None:
+    def resize(self, most_bytes: int, timeout_ms: int) -> None:
         """Apply changed parameters. A node that was not throttled uses a greater capacity at once."""
         self.size_bytes = most_bytes if self.size_bytes == self._max_bytes else min(self.size_bytes, most_bytes)
-        self._max_bytes, self._execution_budget_ms = most_bytes, patience_ms
+        self._max_bytes, self._execution_budget_ms = most_bytes, timeout_ms
 
     def record_execution(self, size_bytes: int, took_ms: int) -> None:
         """Record the time that a block of this size took to execute, including its wait for the processor."""

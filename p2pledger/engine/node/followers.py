@@ -79,7 +79,11 @@ class ProgressReporter:
         again = {(outcome.client, outcome.id) for entry in joined for outcome in self._record_joined_block(entry)}
         for entry in left:
             self._unconfirmed.pop(entry.block.id, None)
-            gone = [told for told in self._reported.pop(entry.block.id, []) if (told.client, told.id) not in again]
+            gone = [
+                reported
+                for reported in self._reported.pop(entry.block.id, [])
+                if (reported.client, reported.id) not in again
+            ]
             tells += self._build_reports(ProgressStatus.REVERTED, entry, gone)
         for entry in joined:
             tells += self._build_reports(ProgressStatus.PENDING, entry, self._reported.get(entry.block.id, []))
@@ -185,9 +189,9 @@ class ProgressReporter:
                 status,
                 header.height,
                 header.time_ms,
-                b"".join([outcome.id for outcome in told]),
-                b"".join([outcome.code for outcome in told]),
-                tuple((at, outcome.rule) for at, outcome in enumerate(told) if outcome.rule),
+                b"".join([outcome.id for outcome in reported]),
+                b"".join([outcome.code for outcome in reported]),
+                tuple((at, outcome.rule) for at, outcome in enumerate(reported) if outcome.rule),
             )
-            for client, told in by_client.items()
+            for client, reported in by_client.items()
         ]

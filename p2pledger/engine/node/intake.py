@@ -637,13 +637,13 @@ class Intake:
             arrived.append(self._unchecked_batches.popleft())
             size_bytes += len(arrived[-1].data)
         self._is_checking = True
-        network_id, parameters, judge = self._network_id, self._parameters, self.maker_authoriser
+        network_id, parameters, validate = self._network_id, self._parameters, self.maker_authoriser
         certain_epoch = self._makers.last_certain_epoch(self._host.final_height, self._family.validators)
         is_needed = any(batch.wanted and self._chain.needs_batch(batch.digest) for batch in arrived)
 
         def may_make_batches(key: bytes, epoch: int) -> bool:
             # Where the state cannot tell, the quorum's verdict stands.
-            return (is_needed and epoch > certain_epoch) or judge(key, epoch)
+            return (is_needed and epoch > certain_epoch) or validate(key, epoch)
 
         def run() -> list[core.Columns | BadBatch]:
             datas, digests = [batch.data for batch in arrived], [batch.digest for batch in arrived]

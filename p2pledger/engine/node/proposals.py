@@ -161,20 +161,20 @@ class Proposals:
         while len(self._pending_checks) > _MAX_PENDING_CHECKS and view is not None:
             oldest = self._pending_checks.pop_oldest()
             answers.append(Verdict(oldest.block, "too_many_open"))
-        for block_id, question in list(self._pending_checks.items()):
-            block = question.block
+        for block_id, query in list(self._pending_checks.items()):
+            block = query.block
             is_past = self._chain.get(block_id) is None if view is None else block.header.view < view
             if is_past:
                 del self._pending_checks[block_id]  # nobody follows it, or votes for it, any more
                 continue
-            verdict = self._retry_validation(question, now_ms)
+            verdict = self._retry_validation(query, now_ms)
             if verdict.reason is not None:
                 del self._pending_checks[block_id]
                 answers.append(verdict)
             elif verdict.missing:
-                wanting[question.sender] += 1
-                if wanting[question.sender] <= _MAX_FETCHING_BLOCKS_PER_SENDER:
-                    holders = tuple(key for key in (question.sender, block.header.proposer) if key)
+                wanting[query.sender] += 1
+                if wanting[query.sender] <= _MAX_FETCHING_BLOCKS_PER_SENDER:
+                    holders = tuple(key for key in (query.sender, block.header.proposer) if key)
                     answers.append(replace(verdict, holders=holders))
         if not self._pending_checks or len(self._absent_digests) > _MAX_ABSENT_DIGESTS:
             self._absent_digests.clear()

@@ -272,7 +272,7 @@ class SubmissionTracker:
         """
         ids, earlier = held.columns.ids, find_earlier_outcomes(held.columns, codes, root)
         height, time_ms = root.block.height, root.block.header.time_ms
-        told: list[ReportFinal] = []
+        reported: list[ReportFinal] = []
         for client, segments in _group_by_client(held.segments):
             if earlier or rules:
                 indexes = [index for segment in segments for index in range(segment.start, segment.end)]
@@ -281,13 +281,13 @@ class SubmissionTracker:
                 cut_codes = b"".join([codes[4 * index : 4 * index + 4] for index in fresh])
                 cut_rules = select_refusing_rules(rules, fresh)
                 for index in sorted(earlier.keys() & set(indexes)):
-                    told.append(self._report_earlier_outcome(client, ids[32 * index :][:32], earlier[index], root))
+                    reported.append(self._report_earlier_outcome(client, ids[32 * index :][:32], earlier[index], root))
             else:
                 cut_ids = b"".join([ids[32 * segment.start : 32 * segment.end] for segment in segments])
                 cut_codes = b"".join([codes[4 * segment.start : 4 * segment.end] for segment in segments])
                 cut_rules = ()
             if cut_codes:
-                told.append(ReportFinal(client, height, time_ms, cut_ids, cut_codes, cut_rules))
+                reported.append(ReportFinal(client, height, time_ms, cut_ids, cut_codes, cut_rules))
         transactions = _transactions_in(held.columns)
         self._pending.difference_update(transactions)
         if self._watchers:
@@ -295,12 +295,12 @@ class SubmissionTracker:
                 identifier = ids[32 * index : 32 * index + 32]
                 for client in self._watchers.pop(data, ()):
                     if index in earlier:
-                        told.append(self._report_earlier_outcome(client, identifier, earlier[index], root))
+                        reported.append(self._report_earlier_outcome(client, identifier, earlier[index], root))
                     else:
                         code = codes[4 * index : 4 * index + 4]
                         named = select_refusing_rules(rules, (index,))
-                        told.append(ReportFinal(client, height, time_ms, identifier, code, named))
-        return told
+                        reported.append(ReportFinal(client, height, time_ms, identifier, code, named))
+        return reported
 
     def report_expired(self, held: HeldBatch, root: Entry) -> list[ReportFinal]:
         """Report ``expired`` to the clients of one of this node's batches that was never ordered."""

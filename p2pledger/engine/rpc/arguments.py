@@ -18,7 +18,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")

@@ -401,8 +401,8 @@ class Connection:
             raise InvalidInput("the request cannot be encoded as one message", why=str(error), code=code) from None
         if not is_queued:
             raise self.connection_lost_error()
-        question = self._pending_requests[request] = PendingRequest(trio.Event())
-        return question
+        query = self._pending_requests[request] = PendingRequest(trio.Event())
+        return query
 
     async def _wait_for_response(self, request: PendingRequest) -> Submitted | Answer | MarkedAnswer:
         await request.done.wait()
@@ -421,8 +421,8 @@ class Connection:
         """End the session, and wake all waiting calls."""
         self._is_lost = True
         self.times_lost += 1
-        for question in self._pending_requests.values():
-            question.done.set()
+        for query in self._pending_requests.values():
+            query.done.set()
         self._pending_requests.clear()
         self._session_ended.set()
 
@@ -445,10 +445,10 @@ class Connection:
             if self._intercept is not None and self._intercept(message):
                 continue
             if isinstance(message, Submitted | Answer | MarkedAnswer):
-                question = self._pending_requests.pop(message.request, None)
-                if question is not None:  # Else the node answers what nobody asked.
-                    question.answer = message
-                    question.done.set()
+                query = self._pending_requests.pop(message.request, None)
+                if query is not None:  # Else the node answers what nobody asked.
+                    query.answer = message
+                    query.done.set()
             elif not self._handle_notification(message):
                 self._session.end("malformed", f"a node sent {type(message).__name__} to a client")
                 return

@@ -276,11 +276,11 @@ class Failover(Connection):
     async def _find_usable_node(self, to_submit: bool) -> Endpoint | None:
         """Return the first other node that is suitable. Unsuitable ones are asked for further addresses."""
         found: list[Endpoint] = []
-        asked: set[Endpoint] = set()
+        requested: set[Endpoint] = set()
 
         def probe_others() -> None:
-            for number, place in enumerate([place for place in self._other_endpoints() if place not in asked]):
-                asked.add(place)
+            for number, place in enumerate([place for place in self._other_endpoints() if place not in requested]):
+                requested.add(place)
                 nursery.start_soon(probe_endpoint, place, number * _STAGGER_S)
 
         async def discover_and_probe(node: Failover) -> None:
@@ -313,9 +313,13 @@ class Failover(Connection):
 
 
 async def read_with_retry(
-    clients: Sequence[Connection], ask: Callable[[], Awaitable[_T]], timeout_s: float = 60.0, *, has_sent: bool = False
+    clients: Sequence[Connection],
+    query: Callable[[], Awaitable[_T]],
+    timeout_s: float = 60.0,
+    *,
+    has_sent: bool = False,
 ) -> _T:
-    """Return the result of ``ask``, which must only read. After a lost session it waits for a node and asks again.
+    """Return the result of ``query``, which must only read. After a lost session it waits for a node and asks again.
 
     With ``has_sent``, a timeout's message says that the preceding transaction is already final.
     """
@@ -325,7 +329,7 @@ async def read_with_retry(
     with trio.move_on_after(timeout_s):
         while True:
             try:
-                return await ask()
+                return await query()
             except ConnectionLost:
                 if not all([await client._renew_session() for client in clients]):
                     await trio.sleep(pause_s := _RECONNECT_BACKOFF_S.after(pause_s))

@@ -265,7 +265,7 @@ class Witnesses:
         Raises Unconfirmed.
         """
 
-        async def ask(node_key: bytes) -> Vote | None:
+        async def query(node_key: bytes) -> Vote | None:
             nonlocal arguments
             session = await self._open_session(node_key, may_share=not self._asks_indexes)
             answer = await session.query_connected_node(kind, *arguments)
@@ -275,7 +275,7 @@ class Witnesses:
             return make_vote(node_key, kind, arguments, answer, min_height)
 
         subject = f"the query {arguments[0] if kind == 'view' and arguments else kind}"
-        votes = await self._poll(ask, subject)
+        votes = await self._poll(query, subject)
         answer, height = votes[0].answer, votes[0].height
         if answer.code and any(vote.answer.result != answer.result for vote in votes):
             answer = replace(answer, result=(f"the validators refuse {subject}: {answer.code}",))
@@ -293,7 +293,7 @@ class Witnesses:
         The ledger executes a transaction once, however many nodes accept it. Raises Unconfirmed.
         """
 
-        async def ask(node_key: bytes) -> Vote | None:
+        async def query(node_key: bytes) -> Vote | None:
             session = await self._open_session(node_key, may_share=False)
             assert isinstance(session, _WitnessSession)
             codes, texts = await session.offer(transactions)
@@ -304,19 +304,19 @@ class Witnesses:
             return Vote(node_key, codes, 0, True, Answer(0, "", ()))
 
         verdicts: dict[tuple[bytes, Hashable], tuple[tuple[int, ...], dict[bytes, str]]] = {}
-        votes = await self._poll(ask, "the refusal of a transaction")
+        votes = await self._poll(query, "the refusal of a transaction")
         (codes, texts), *others = [verdicts[vote.node_key, vote.content] for vote in votes]
         return codes, {key: text for key, text in texts.items() if all(each.get(key) == text for _, each in others)}
 
     async def are_enough_reachable(self) -> bool:
         """Return whether enough validators accept a session to confirm an answer. It asks each of them once."""
 
-        async def ask(node_key: bytes) -> Vote:
+        async def query(node_key: bytes) -> Vote:
             await self._open_session(node_key, may_share=False)
             return Vote(node_key, b"", 0, True, Answer(0, "", ()))
 
         with suppress(Unconfirmed):
-            return bool(await self._poll(ask, "an answer", is_repeated=False))
+            return bool(await self._poll(query, "an answer", is_repeated=False))
         return False
 
     @property

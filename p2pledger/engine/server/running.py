@@ -144,9 +144,9 @@ class RunningServer:
         """Refuse sessions with these node keys until the next call. The manifest's cut links stay cut."""
         self._sessions.set_banned({*keys, *self._shaper.cut_off_keys})
 
-    def set_link_faults(self, trouble: LinkFaults) -> None:
+    def set_link_faults(self, fault: LinkFaults) -> None:
         """Replace the injected link faults."""
-        self._shaper.set_link_faults(trouble)
+        self._shaper.set_link_faults(fault)
         self._sessions.shape_links(self._shaper.link_of)
 
     def set_clock_skew(self, skew_ms: float) -> None:

@@ -27,8 +27,8 @@ class Shaper:
         self.cut_off_keys = frozenset(key for key, other in self._names.items() if topology.is_cut(name, other))
         """The keys of the nodes whose link to this one is cut."""
 
-    def set_link_faults(self, trouble: LinkFaults) -> None:
-        self._links.set_link_faults(trouble)
+    def set_link_faults(self, fault: LinkFaults) -> None:
+        self._links.set_link_faults(fault)
 
     def link_of(self, identity: Identity) -> Link | None:
         if identity.role == CLIENT:

@@ -151,9 +151,9 @@ class WatchedSigner(Keypair):
                 self._log("warning", "session_key_not_renewed", (("sentence", str(error)),))
 
     def _record_failure(self, error: SignerFailed) -> None:
-        trouble = f"{error.what}: {error.why}" if error.why else error.what
-        if trouble != self.trouble:
-            self._fault = trouble
+        fault = f"{error.what}: {error.why}" if error.why else error.what
+        if fault != self.trouble:
+            self._fault = fault
             self._log("error", "signer_away", (("code", error.code), ("sentence", str(error))))
 
 

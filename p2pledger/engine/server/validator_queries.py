@@ -126,8 +126,8 @@ class ContactExchange:
             self._merge_contacts(query.arguments[:1])
         except PeerFault as fault:
             return Answer(query.request, "bad_arguments", (str(fault),))
-        told = [one.values() for one in self.contacts.by_key.values() if one.signature]
-        return Answer(query.request, "", tuple(told[:_MAX_CONTACTS_PER_ANSWER]))
+        reported = [one.values() for one in self.contacts.by_key.values() if one.signature]
+        return Answer(query.request, "", tuple(reported[:_MAX_CONTACTS_PER_ANSWER]))
 
     def _merge_contacts(self, received: tuple[Value, ...]) -> None:
         names = {seat.key: seat.name for seat in self._peer.node.validators.members}
@@ -147,7 +147,7 @@ class ContactExchange:
 
         Raises NodeStopped if more of them than can be faulty have another state root.
         """
-        peer, asked, epoch, turns = self._peer, set[int](), -1, count()
+        peer, requested, epoch, turns = self._peer, set[int](), -1, count()
         for number in count():
             # In an old state the validators of today look like strangers.
             is_current = bool(peer.nodes) and not peer.catching_up and peer.final_height >= self.contacts.height
@@ -155,15 +155,15 @@ class ContactExchange:
                 epoch = peer.node.validators.epoch
                 self._drop_former_validators()
             if self._sign_own_contact():
-                asked.clear()
+                requested.clear()
             await self._save()
             known = _other_addresses(self.contacts, self._config) | dict(self._config.peer_addresses)
             # With seeds a node chooses its neighbours itself.
             set_peers(self._config.peer_addresses if self._config.seeds else known)
             sessions = {one.number: key for key, one in peer.nodes.items() if key in known and one.has_spoken}
             if sessions and is_current:
-                due = {key for session, key in sessions.items() if session not in asked}
-                asked = set(sessions)
+                due = {key for session, key in sessions.items() if session not in requested}
+                requested = set(sessions)
                 seats = {seat.key for seat in peer.node.validators.members} - {self._key}
                 is_complete = peer.is_relaying or seats <= peer.connected_nodes
                 if number % (_QUERY_INTERVAL_POLLS if is_complete else _DISCONNECTED_QUERY_INTERVAL_POLLS) == 0:

@@ -13,9 +13,9 @@ from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Paramete
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
-_PATIENCE_S: Final = 120.0
+_TIMEOUT_S: Final = 120.0
 
 
 def terms_to_vote(settings: Mapping[str, int], parameters: Parameters) -> dict[str, int]:
@@ -44,7 +44,7 @@ async def vote(cluster: Cluster, changes: Mapping[str, int]) -> int:
 
         async def send(name: str, operation: Operation) -> None:
             payer, keys = consortium.account(name), [consortium.keypair(name)]
-            outcome = await client.transact([operation], payer, keys, timeout_s=_PATIENCE_S)
+            outcome = await client.transact([operation], payer, keys, timeout_s=_TIMEOUT_S)
             outcome.check()
             heights.append(outcome.height)
 
@@ -59,7 +59,7 @@ async def put_in_force(cluster: Cluster, changes: Mapping[str, int]) -> None:
     """Change parameters by a vote, and wait until a node reports the new values."""
     await vote(cluster, changes)
     async with cluster.connect() as client:
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_TIMEOUT_S):
             while True:
                 in_force = (await client.capacity()).statement.parameters
                 if changes.items() <= {(line.name, line.value) for line in in_force}:

@@ -22,7 +22,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 START_MS: Final = 1_772_409_600_000
 _LIMITS: Final = core.Limits(100_000, 256, 16, 65_536, 100_000)

@@ -34,7 +34,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys, PoolLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _KEEPER, _REGULATOR, _SELLER, _BUYER = "CSDC", "regulator", "broker-1", "broker-2"
 _BOND, _MONEY = "CND100000017@CSDC", "CNY@ICBC"
@@ -42,7 +42,7 @@ _SIDES: Final = ((_BOND, _SELLER, _BUYER), (_MONEY, _BUYER, _SELLER))
 """Each leg of a trade: asset, deliverer, receiver."""
 _NOTE_UNITS: Final = 10**12
 _ENTRIES_AT_ONCE: Final = 16
-_PATIENCE_S: Final = 120.0
+_TIMEOUT_S: Final = 120.0
 _FILE_HEAD: Final = b"p2pledger confidential legs 1\n"
 
 
@@ -113,11 +113,11 @@ def _read_legs(path: Path) -> list[TransferNotes]:
     raise InvalidInput(f"{path} is not a file of prepared proofs", hint="Name a new file", code="bad_file")
 
 
-def _prepare(prover: _Prover, wanted: int, path: Path | None, say: Callable[[str], None]) -> list[TransferNotes]:
+def _prepare(prover: _Prover, wanted: int, path: Path | None, echo: Callable[[str], None]) -> list[TransferNotes]:
     """Return ``wanted`` legs. Each new one is appended to the file at once, so an interrupted run loses none."""
     legs = _read_legs(path) if path and path.exists() else []
     if len(legs) < wanted:
-        say(f"proving {wanted - len(legs):,} legs")
+        echo(f"proving {wanted - len(legs):,} legs")
         if path and not legs:
             path.write_bytes(_FILE_HEAD)
     for number in range(len(legs), wanted):
@@ -150,7 +150,7 @@ class _Market:
         opening = self._body([OpenPool(asset_id(each[0]), genesis_account_id(_REGULATOR), *keys) for each in _SIDES])
         ready: list[tuple[TransferNotes, Keypair]] = []
         async with self._cluster.connect(_KEEPER) as client:
-            send = partial(carry_out, client, failure="the benchmark could not be set up", timeout_s=_PATIENCE_S)
+            send = partial(carry_out, client, failure="the benchmark could not be set up", timeout_s=_TIMEOUT_S)
             await send([opening.sign(self._keys(_REGULATOR))])
             for first in range(0, len(legs), _ENTRIES_AT_ONCE):
                 part = legs[first : first + _ENTRIES_AT_ONCE]
@@ -191,7 +191,7 @@ async def measure(
     seconds: float,
     validators: int,
     proofs: Path | None,
-    say: Callable[[str], None],
+    echo: Callable[[str], None],
     *,
     overrides: Mapping[str, int] | None = None,
     network: Path | None = None,
@@ -202,14 +202,14 @@ async def measure(
     ``keep`` gets a summary of the settled trades, even if the load is interrupted.
     """
     trades, prover = max(1, round(rate * seconds)), _Prover()
-    legs = _prepare(prover, 2 * trades, proofs, say)
-    say(f"starting {validators} validator{'s' * (validators != 1)}")
+    legs = _prepare(prover, 2 * trades, proofs, echo)
+    echo(f"starting {validators} validator{'s' * (validators != 1)}")
     members, overrides = [MemberPlan(_REGULATOR, ("regulator",))], {"replay_window": 10_000_000, **(overrides or {})}
     async with Cluster(
         validators, seed=1, opening=False, index=False, members=members, overrides=overrides, network=network
     ) as cluster:
         market = _Market(cluster, prover)
-        say(f"creating {4 * trades:,} notes")
+        echo(f"creating {4 * trades:,} notes")
         orders = await market.open(legs)
 
         @asynccontextmanager
@@ -218,10 +218,8 @@ async def measure(
                 yield DirectSession(client)
 
         moments = [number / rate for number in range(trades)]
-        load = Load(
-            iter(orders), moments=moments, nodes=validators, gateways=1, connect=gateway, patience_s=_PATIENCE_S
-        )
-        say(f"settling {trades:,} trades")
+        load = Load(iter(orders), moments=moments, nodes=validators, gateways=1, connect=gateway, max_wait_s=_TIMEOUT_S)
+        echo(f"settling {trades:,} trades")
         await load.sign_ahead()
         before_s = await market.cpu_s()
         try:

@@ -78,7 +78,7 @@ def digest_of(name: str) -> str:
     return ""
 
 
-def trades_of(name: str, world: World, dice: random.Random, count: int) -> Iterator[Trade]:
+def trades_of(name: str, world: World, rng: random.Random, count: int) -> Iterator[Trade]:
     """Yield the first ``count`` trades of the named function. Raises InvalidInput with the location of any error."""
     module, _, function = name.rpartition(":")
     with user_code(name):
@@ -88,8 +88,8 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
             raise InvalidInput(
                 f"{name} has a set-up phase, but this benchmark accepts only trades", hint=hint, code="usage"
             )
-        _require_parameters(name, found, world, dice)
-        made = found(world, dice)
+        _require_parameters(name, found, world, rng)
+        made = found(world, rng)
     if not isinstance(made, Iterable):
         raise InvalidInput(f"{name} returned {type(made).__name__}, not trades", hint=_HINT, code="bad_workload")
     with user_code(name):

@@ -22,7 +22,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, L
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, is_valid_isin
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 _CASH: Final = asset_id("CNY@ICBC")
@@ -38,14 +38,14 @@ def measure(instructions: int, members: int, securities: int, short: int) -> Ite
     A block that spans two phases is counted in the first.
     """
     names = [f"member-{number}" for number in range(members)]
-    accounts, dice = [genesis_account_id(name) for name in names], random.Random(0)
+    accounts, rng = [genesis_account_id(name) for name in names], random.Random(0)
     isins = (f"DE{number:09}{digit}" for number in count() for digit in range(10))
     assets = [asset_id(f"{isin}@CSDC") for isin in islice(filter(is_valid_isin, isins), securities)]
     trades: list[Operation] = []
     debits: Counter[tuple[bytes, bytes]] = Counter()
-    for number, asset in enumerate(dice.choices(assets, [1 / (at + 1) for at in range(securities)], k=instructions)):
-        (seller, buyer), units = dice.sample(accounts, 2), dice.randint(1, 500)
-        legs = (Leg(seller, buyer, asset, units), Leg(buyer, seller, _CASH, units * dice.randint(500, 20_000)))
+    for number, asset in enumerate(rng.choices(assets, [1 / (at + 1) for at in range(securities)], k=instructions)):
+        (seller, buyer), units = rng.sample(accounts, 2), rng.randint(1, 500)
+        legs = (Leg(seller, buyer, asset, units), Leg(buyer, seller, _CASH, units * rng.randint(500, 20_000)))
         trades.append(
             Instruct(_VENUE, number.to_bytes(16, "big"), Origin.VENUE, b"", "", _DAY, _DAY, "NET", 0, 2, legs)
         )

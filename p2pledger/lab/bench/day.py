@@ -26,8 +26,8 @@ from p2pledger.oversight.reports.liquidity import (
     Credit,
     Ended,
     Figures,
+    ObservedTrade,
     Position,
-    Trade,
     figures_of,
     funding_for,
     nets_of,
@@ -40,7 +40,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, O
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 
 _VENUE, _DEPOSITORY, _BANK = (genesis_account_id(name) for name in ("venue", "csdc", "icbc"))
@@ -81,7 +81,7 @@ class Day:
 
 
 def measure(
-    folder: Path, members: Sequence[int], *, every_minutes: int, limit: int, seed: int, say: Callable[[str], None]
+    folder: Path, members: Sequence[int], *, every_minutes: int, limit: int, seed: int, echo: Callable[[str], None]
 ) -> Iterator[Day]:
     """Yield the day's results for each number of members.
 
@@ -94,26 +94,26 @@ def measure(
         trades = sorted(_trades(bars, names, decimals, seed)[:limit], key=attrgetter("minute"))
         if not trades:
             raise InvalidInput("nothing was traded on this tape", where=str(folder), code="no_trades")
-        yield _day(names, trades, every_minutes, decimals, without_a_unit, say)
+        yield _day(names, trades, every_minutes, decimals, without_a_unit, echo)
 
 
 def _day(
     names: list[str],
-    trades: list[Trade],
+    trades: list[ObservedTrade],
     every_minutes: int,
     decimals: int,
     without_a_unit: int,
-    say: Callable[[str], None],
+    echo: Callable[[str], None],
 ) -> Day:
     [(money, in_money)] = Counter(trade.money for trade in trades).most_common(1)
-    cycles: dict[int, list[Trade]] = {}
+    cycles: dict[int, list[ObservedTrade]] = {}
     for trade in trades:
         close = trade.minute + every_minutes - (trade.minute - trades[0].minute) % every_minutes
         cycles.setdefault(min(close, _LAST_MINUTE), []).append(trade)
 
     ways, costs = {}, {}
     for way in ("gross", "net"):
-        say(f"settling {len(trades):,} trades of {len(names)} members {way}")
+        echo(f"settling {len(trades):,} trades of {len(names)} members {way}")
         run = _Run(names, trades, cycles, decimals, is_net=way == "net")
         costs[way] = run.settle()
         ways[way] = figures_of(run.ended(), money, run.credit(money))
@@ -126,7 +126,7 @@ def _day(
     return Day(len(names), *counts, asset_text(money)[:3], decimals, tuple(cycles), ways, costs)
 
 
-def _trades(bars: Sequence[Bar], names: Sequence[str], decimals: int, seed: int) -> list[Trade]:
+def _trades(bars: Sequence[Bar], names: Sequence[str], decimals: int, seed: int) -> list[ObservedTrade]:
     """Return the tape's trades. Their quantities and prices do not depend on the number of members."""
     if len(days := sorted({bar.time.partition(" ")[0] for bar in bars})) > 1:
         hint = "Give a folder with the files of one day"
@@ -141,7 +141,7 @@ def _trades(bars: Sequence[Bar], names: Sequence[str], decimals: int, seed: int)
         minute, security, money = _minute(bar), asset_id(f"{bar.isin}@CSDC"), asset_id(f"{bar.currency}@ICBC")
         for quantity, price in expand(bar.to_decimals(decimals), sizes):
             seller, buyer = sides.sample(accounts, 2)
-            trades.append(Trade(minute, seller, buyer, security, quantity, money, quantity * price))
+            trades.append(ObservedTrade(minute, seller, buyer, security, quantity, money, quantity * price))
     return trades
 
 
@@ -163,7 +163,13 @@ class _Run:
     """A separate ledger for one settlement method. ``cycles`` maps the minute of each close to its trades."""
 
     def __init__(
-        self, names: list[str], trades: list[Trade], cycles: dict[int, list[Trade]], decimals: int, *, is_net: bool
+        self,
+        names: list[str],
+        trades: list[ObservedTrade],
+        cycles: dict[int, list[ObservedTrade]],
+        decimals: int,
+        *,
+        is_net: bool,
     ) -> None:
         self._names, self._trades, self._cycles, self._is_net = names, trades, cycles, is_net
         self._identifiers: list[bytes] = []
@@ -192,7 +198,7 @@ class _Run:
         signed = list(transactions)
         return [self._chain.block(time_ms, signed[at : at + _PER_BLOCK])[1] for at in range(0, len(signed), _PER_BLOCK)]
 
-    def _transaction(self, trade: Trade) -> bytes:
+    def _transaction(self, trade: ObservedTrade) -> bytes:
         salt = len(self._identifiers).to_bytes(16, "big")
         instruct = Instruct(_VENUE, salt, Origin.VENUE, b"", "", _DAY, _DAY, _MARKET, 0, 2, trade.legs)
         self._identifiers.append(identifier := instruct.id)

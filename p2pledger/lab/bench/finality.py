@@ -96,7 +96,7 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
         note += "; the generator ran at real-time priority"
     results = Results.create(folder, "finality", settings.values(), machine, note)
     for number, plan in enumerate(plans, start=1):
-        progress.say(f"run {number} of {len(plans)}: {plan.workload}, {plan.arrivals}")
+        progress.echo(f"run {number} of {len(plans)}: {plan.workload}, {plan.arrivals}")
         results.add_run(fresh_run("settling", asdict(plan), progress))
         results.keep(rows_of(list(results.runs())))
     finish(results)

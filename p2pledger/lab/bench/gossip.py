@@ -76,7 +76,7 @@ def measure_gossip(settings: Settings, folder: Path, progress: Progress) -> Resu
     note = f"{settings.plan.nodes} nodes in one process, so on one of {machine.cores} cores; sockets on loopback"
     results = Results.create(folder, "gossip", settings.values(), machine, note)
     for number, plan in enumerate(plans, start=1):
-        progress.say(f"run {number} of {len(plans)}: {plan.size_bytes:,} bytes, {plan.arrivals}")
+        progress.echo(f"run {number} of {len(plans)}: {plan.size_bytes:,} bytes, {plan.arrivals}")
         results.add_run(fresh_run("spreading", asdict(plan), progress))
         results.keep(rows_of(list(results.runs())))
     results.finish(rows_of(list(results.runs())))

@@ -246,7 +246,7 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
     plan.check()
     moments = plan.moments()
     first = sum(moment < plan.warmup_s for moment in moments)
-    progress.say(f"making {len(moments):,} payloads of {plan.size_bytes:,} bytes")
+    progress.echo(f"making {len(moments):,} payloads of {plan.size_bytes:,} bytes")
     payloads = _Payloads(len(moments), plan.size_bytes, plan.seed)
     board = _Board(payloads, plan.nodes - 1)
     nodes = [_Node(number, plan, board) for number in range(plan.nodes)]
@@ -255,13 +255,13 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
         for node in nodes:
             node.shape_links(NodeLinks(topology, f"node-{node.number}", random.Random(plan.seed + node.number)))
     async with trio.open_nursery() as nursery:
-        progress.say(f"connecting {plan.nodes} nodes")
+        progress.echo(f"connecting {plan.nodes} nodes")
         await _connect(nodes, plan.edges(), nursery)
         await trio.sleep(_REST_S)
         gc.collect()
         began_cpu_s, began_s = time.process_time(), time.monotonic()
         before = [node.sessions.counters for node in nodes]
-        progress.say(f"{plan.size_bytes:,} bytes, {plan.arrivals}, {plan.nodes} nodes, for {plan.seconds:g} s")
+        progress.echo(f"{plan.size_bytes:,} bytes, {plan.arrivals}, {plan.nodes} nodes, for {plan.seconds:g} s")
         started_s = trio.current_time() + 0.05
         backlog: list[int] = []
         nursery.start_soon(_sample, plan, moments, board, started_s, backlog, progress)

@@ -97,7 +97,7 @@ def heading(name: str) -> str:
     return name.replace("_", " ")
 
 
-def telling_columns(rows: Sequence[Mapping[str, Any]]) -> list[str]:
+def informative_columns(rows: Sequence[Mapping[str, Any]]) -> list[str]:
     """Return the columns worth showing. An interval is shown in its figure's cell, and a verdict is always shown,
     especially a negative one.
     """

@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 _EXACT: Final = 2_048
 _HALF: Final = _EXACT // 2
-_MOST_BYTES: Final = 16_777_216
+_MAX_BYTES: Final = 16_777_216
 _RARE: Final = 0.999
 _RARE_SAMPLES: Final = 10_000
 """The fewest samples for which the 99.9th and higher percentiles are reported."""
@@ -159,7 +159,7 @@ class Histogram:
     @classmethod
     def decode(cls, data: bytes) -> Self:
         """Decode a histogram. Raises PeerFault for invalid bytes."""
-        values: Value = decode(data, limit_bytes=_MOST_BYTES, what="histogram")
+        values: Value = decode(data, limit_bytes=_MAX_BYTES, what="histogram")
         fields = Fields(values, what="histogram", count=4, version=1)
         limit_us, over = fields.integer("limit_us"), fields.integer("over")
         histogram = cls(limit_us, over)

@@ -35,7 +35,7 @@ from p2pledger.primitives.chain.transactions import Lock, Open, Transaction, Tra
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import AssetKind, asset_text, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 RowT = TypeVar("RowT", bound=PartRow)
@@ -44,7 +44,7 @@ _ISSUER: Final = "CSDC"
 _REPLAY_WINDOW: Final = 10_000_000
 _TRANSACTIONS_AT_ONCE: Final = 8
 """The number of full set-up transactions to send at once. It keeps a block well within a view's timeout."""
-_PATIENCE_S: Final = 1_800.0
+_TIMEOUT_S: Final = 1_800.0
 """The longest that an action, or a restart with its replay, may take."""
 _WARM_UP_S: Final = 3.0
 _SIGNED_AHEAD_S: Final = 90.0
@@ -82,7 +82,7 @@ class ActionRun:
 async def measure(
     holders: int,
     actions: Sequence[Action],
-    say: Callable[[str], None],
+    echo: Callable[[str], None],
     *,
     validators: int,
     rate: float,
@@ -97,16 +97,16 @@ async def measure(
 
     With ``restarts`` there are no trades, and all validators are killed in the middle of each action.
     """
-    say(f"starting {validators} validator{'s' * (validators != 1)}")
+    echo(f"starting {validators} validator{'s' * (validators != 1)}")
     async with Cluster(
-        validators, seed=1, brokers=len(BROKERS), opening=False, index=has_index, ready_within_s=_PATIENCE_S,
+        validators, seed=1, brokers=len(BROKERS), opening=False, index=has_index, ready_within_s=_TIMEOUT_S,
         overrides={"replay_window": _REPLAY_WINDOW, **(overrides or {})}, network=network,
     ) as cluster:  # fmt: skip
         market, runs = _Market(cluster), []
-        say(f"opening {holders:,} accounts")
+        echo(f"opening {holders:,} accounts")
         register = await market.open(holders)
         for action in actions:
-            say(action.value)
+            echo(action.value)
             day = market.now_ms() // DAY_MS + 2
             day += (4 - day) % 7  # A Monday, so that the next day is a business day.
             terms, operations = register.announce(action, market.issuer, day)
@@ -116,7 +116,7 @@ async def measure(
                 runs.append(await market.interrupted(action, holders, terms.id))
             else:
                 runs.append(await market.under_load(action, holders, terms.id, rate, seconds))
-            say("recounting")
+            echo("recounting")
             await market.recount(register, terms.id)
             keep(runs[-1])
     return runs
@@ -142,19 +142,19 @@ class _Market:
         )
         async with self._cluster.connect(_ISSUER) as client:
             while signed := [each.sign([self._key]) for each in islice(bodies, _TRANSACTIONS_AT_ONCE)]:
-                await carry_out(client, signed, "the benchmark could not be set up", timeout_s=_PATIENCE_S)
+                await carry_out(client, signed, "the benchmark could not be set up", timeout_s=_TIMEOUT_S)
 
     async def open(self, holders: int) -> Register:
         """Open the brokers' market, and the register of a share that they do not trade."""
         policy, issuer, bank = Policy.of(self._key.public_key), self.issuer, genesis_account_id(BANK)
         salts = [number.to_bytes(16, "big") for number in range(holders)]
         register = Register(opened_account_id(issuer, salt, policy.values()) for salt in salts)
-        await open_world(self._cluster, workload("dvp", 0, 1, money_register=BANK).world, timeout_s=_PATIENCE_S)
+        await open_world(self._cluster, workload("dvp", 0, 1, money_register=BANK).world, timeout_s=_TIMEOUT_S)
         share, money = asset_text(SHARE), asset_text(MONEY)
         plans = [AssetPlan(share, AssetKind.SECURITY, 0, "Share"), AssetPlan(money, AssetKind.MONEY, 2, "Dollar")]
         units = sum(free + locked for _, free, locked in register.holdings())
         issues = {(share, _ISSUER): units, (money, _ISSUER): holders * CASH_PER_HOLDER}
-        await self._cluster.open_ledger(plans, issues, timeout_s=_PATIENCE_S)
+        await self._cluster.open_ledger(plans, issues, timeout_s=_TIMEOUT_S)
         await self.send(Open(issuer, salt, policy) for salt in salts)
         await self.send(Transfer(issuer, each, SHARE, free + locked) for each, free, locked in register.holdings())
         await self.send(Lock(each, SHARE, locked, bank) for each, _, locked in register.holdings() if locked)
@@ -168,12 +168,12 @@ class _Market:
 
     async def _ended(self, identifier: bytes, node: str = "") -> ActionRow:
         """Wait until a validator has carried out an action."""
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_TIMEOUT_S):
             async with self._cluster.connect(node=node, oversees=True) as client:
                 while (row := await _row(client, ActionRow, identifier)).status < ActionStatus.PAID:  # noqa: ASYNC110
                     await trio.sleep(_POLL_S)
                 return row
-        raise P2PLedgerError(f"the action did not end within {_PATIENCE_S:g} s", code="timeout")
+        raise P2PLedgerError(f"the action did not end within {_TIMEOUT_S:g} s", code="timeout")
 
     async def under_load(
         self, action: Action, holders: int, identifier: bytes, rate: float, seconds: float
@@ -185,12 +185,12 @@ class _Market:
             async with cluster.connect(BROKERS[index % len(BROKERS)], cluster.nodes[index]) as client:
                 yield DirectSession(client)
 
-        moments = [number / rate for number in range(round(rate * (_WARM_UP_S + seconds + _PATIENCE_S)))]
+        moments = [number / rate for number in range(round(rate * (_WARM_UP_S + seconds + _TIMEOUT_S)))]
         desk, nodes = OrderDesk(cluster.consortium, next(self._salts)), len(cluster.nodes)
         trades = workload("dvp", len(moments), 1, money_register=BANK).trades
         load = Load(
             (desk.sign(trade, cluster.genesis.parameters.replay_window) for trade in trades), moments=moments,
-            nodes=nodes, gateways=nodes, connect=gateway, patience_s=_PATIENCE_S,
+            nodes=nodes, gateways=nodes, connect=gateway, max_wait_s=_TIMEOUT_S,
             signed_ahead=round(rate * (seconds + _SIGNED_AHEAD_S)),
         )  # fmt: skip
         await load.sign_ahead()

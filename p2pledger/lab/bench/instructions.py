@@ -32,7 +32,7 @@ from p2pledger.primitives.market.instructions import (
     terms_digest,
 )
 from p2pledger.primitives.names import asset_id, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 LEGS: Final = 1_000
 _PART: Final = 500
@@ -67,7 +67,7 @@ class ThousandLegs:
             self._valid_until = head.final_height + self._cluster.genesis.parameters.replay_window * 9 // 10
             day = int(time.time() * 1_000) // _DAY_MS
             for number in range(self._count):
-                progress.say(f"entering instruction {number + 1} of {self._count}")
+                progress.echo(f"entering instruction {number + 1} of {self._count}")
                 transactions, prepared = self._entered(number, day)
                 for transaction in transactions:
                     [outcome] = await client.submit_and_wait([transaction], timeout_s=_WITHIN_S)
@@ -84,14 +84,16 @@ class ThousandLegs:
             yield Order(prepared.trades[0], identifier, self._valid_until, data, prepared.trades[1:])
 
     def _entered(self, number: int, day: int) -> tuple[list[bytes], _Prepared]:
-        dice = random.Random(f"p2pledger bench thousand-leg {self._seed} {number}")
+        rng = random.Random(f"p2pledger bench thousand-leg {self._seed} {number}")
         assets = [item.asset(register) for item in self._world.instruments for register in item.registers]
         assets.append(self._world.moneys[0][0])
         trades = []
         for leg in range(LEGS):
-            giver, taker = dice.sample(BROKERS, 2)
-            asset = dice.choice(assets)
-            trades.append(Trade(LEGS * number + leg, giver, taker, asset, asset, dice.randint(1, 100), assets[-1], 0))
+            deliverer, receiver = rng.sample(BROKERS, 2)
+            asset = rng.choice(assets)
+            trades.append(
+                Trade(LEGS * number + leg, deliverer, receiver, asset, asset, rng.randint(1, 100), assets[-1], 0)
+            )
         legs = [
             Leg(
                 genesis_account_id(trade.seller),

@@ -69,8 +69,8 @@ _FLOOD_S: Final = 2.0
 _FLOOD_FRAME_BYTES: Final = 16_384
 _TOGETHER_S: Final = 0.001
 _LARGEST_FLOOD_BYTES: Final = 8 * 1_048_576
-_MOST_NODES: Final = 12
-_PATIENCE_S: Final = 60.0
+_MAX_NODES: Final = 12
+_TIMEOUT_S: Final = 60.0
 _HEAD: Final = struct.Struct(">BHQ")
 """A frame's header: its kind, a number, and the send time in nanoseconds."""
 _PROBE, _FLOOD = 0, 1
@@ -198,7 +198,7 @@ async def _places(names: Sequence[str], topology: Topology | None) -> AsyncItera
     def are_apart(one: _Place, other: _Place) -> bool:
         return one is other or (topology is not None and topology.is_cut(one.name, other.name))
 
-    with trio.fail_after(_PATIENCE_S + len(names) ** 2):
+    with trio.fail_after(_TIMEOUT_S + len(names) ** 2):
         async with trio.open_nursery() as nursery:
             ports = {}
             for place in places:
@@ -276,7 +276,7 @@ async def measure(
     topology: Topology,
     *,
     samples: int = _SAMPLES,
-    tell: Callable[[str], None] = lambda line: None,
+    notify: Callable[[str], None] = lambda line: None,
     keep: Callable[[Report], None] = lambda report: None,
 ) -> Report:
     """Measure all one-way delays, and the rate of every limited link. ``keep`` gets the report after each step.
@@ -284,12 +284,12 @@ async def measure(
     Raises InvalidInput for too few or too many nodes.
     """
     names = topology.nodes
-    if not 2 <= len(names) <= _MOST_NODES:
-        raise InvalidInput(f"the manifest names {len(names)} nodes", hint=f"2 to {_MOST_NODES} can be measured here")
+    if not 2 <= len(names) <= _MAX_NODES:
+        raise InvalidInput(f"the manifest names {len(names)} nodes", hint=f"2 to {_MAX_NODES} can be measured here")
     async with _places(names[:2], None) as places:
         bare = statistics.median(delay for found in (await _delays(places, samples)).values() for delay in found)
     async with _places(names, topology) as places:
-        tell(f"delays: {samples} frames on each of {sum(len(place.numbers) for place in places)} ways")
+        notify(f"delays: {samples} frames on each of {sum(len(place.numbers) for place in places)} ways")
         delays = []
         for (source, target), found in (await _delays(places, samples)).items():
             shape = topology.link_shape(source, target)
@@ -301,7 +301,7 @@ async def measure(
         rates = []
         by_name = {place.name: place for place in places}
         for source, targets, rate_mbit, is_judged in _floods(topology, names):
-            tell(f"rate: {source} to {', '.join(targets)}")
+            notify(f"rate: {source} to {', '.join(targets)}")
             measured = await _rate_mbit(places, by_name[source], targets, rate_mbit)
             rates.append(RateFigure(source, targets, rate_mbit, measured, is_judged))
             keep(report := Report(bare, report.delays, tuple(rates)))
@@ -358,7 +358,7 @@ def kernel_figures() -> tuple[KernelFigure, ...]:
         probe = module_command("p2pledger.lab.bench.links", what, str(amount))
         try:
             command = system.network_namespace_command("sh", "-c", _IN_NAMESPACE, "sh", discipline, *probe)
-            done = subprocess.run(command, capture_output=True, text=True, timeout=_PATIENCE_S, check=False)
+            done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False)
         except (OSError, subprocess.TimeoutExpired) as error:
             figures.append(KernelFigure(f"{what} by {discipline}", unit, amount, skipped=str(error)))
             continue

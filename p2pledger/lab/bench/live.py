@@ -84,7 +84,7 @@ _SEEDS_APART: Final = 100_000
 _CONNECT_AHEAD_S: Final = 3.0
 _CONNECT_WITHIN_S: Final = 30.0
 _ANSWER_WITHIN_S: Final = 5.0
-_LOOK_AGAIN_S: Final = 1.0
+_POLL_AGAIN_S: Final = 1.0
 _MIN_SIGNED_AHEAD_S: Final = 0.05
 _MAX_SIGNED_AHEAD_S: Final = 10.0
 _MIN_AHEAD_TO_BLOCK_S: Final = 0.5
@@ -142,9 +142,9 @@ def time_text(unix_ms: int) -> str:
 
 
 async def measure_load(
-    settings: Settings, target: Target, folder: Path, progress: Progress, say: Callable[[str], None]
+    settings: Settings, target: Target, folder: Path, progress: Progress, echo: Callable[[str], None]
 ) -> Results:
-    """Run everything and keep it in ``folder``. ``say`` announces each change to the ledger before it is made."""
+    """Run everything and keep it in ``folder``. ``echo`` announces each change to the ledger before it is made."""
     if settings.plan.workload in _NEED_OWN_CLUSTER:
         hint = "Use dvp, transfers, hot-account, a file of trades, or a workload of your own"
         raise InvalidInput(f"the workload {settings.plan.workload} needs its own cluster", hint=hint, code="usage")
@@ -165,11 +165,11 @@ async def measure_load(
     is_new = not await trio.Path(folder).exists()
     await trio.Path(folder).mkdir(parents=True, exist_ok=True)
     results = Results.create(folder, "finality", arguments, describe_machine(folder), note)
-    say(f"loading the network {genesis.name} ({genesis.network_id.hex()}) as {network.member}")
+    echo(f"loading the network {genesis.name} ({genesis.network_id.hex()}) as {network.member}")
     try:
         for number, (plan, start_ms) in enumerate(zip(settings.plans(), starts_ms, strict=True), start=1):
-            progress.say(f"run {number} of {len(starts_ms)}: {plan.workload}, {plan.arrivals}")
-            await network.run(plan, start_ms, results, progress, say)
+            progress.echo(f"run {number} of {len(starts_ms)}: {plan.workload}, {plan.arrivals}")
+            await network.run(plan, start_ms, results, progress, echo)
     except BaseException:
         results.discard_if_empty()
         if is_new:
@@ -260,7 +260,7 @@ class _Network:
         )
 
     async def run(
-        self, plan: Plan, start_ms: int | None, results: Results, progress: Progress, say: Callable[[str], None]
+        self, plan: Plan, start_ms: int | None, results: Results, progress: Progress, echo: Callable[[str], None]
     ) -> None:
         """Set up, sign and measure one run, and add it to the results."""
         count, target = sum(1 for _ in moments_of(plan)), self._target
@@ -268,7 +268,7 @@ class _Network:
         async with self.connect() as client:
             ledger = WorkloadLedger(client, self.remote.consortium.member_keys.values(), self.remote.ahead_ms)
             setup = Setup(
-                ledger, self.member, random.Random(plan.seed), count, say, target.generator, target.generators
+                ledger, self.member, random.Random(plan.seed), count, echo, target.generator, target.generators
             )
             desk, validity_s = RequestDesk(plan.workload, script, setup), _validity_s(plan, client.genesis)
             signed = sum(1 for _ in takewhile(lambda due_s: due_s < validity_s, moments_of(plan)))
@@ -307,7 +307,7 @@ class _Network:
                 nodes=len(self._nodes),
                 gateways=plan.gateways,
                 connect=self._gateway,
-                patience_s=plan.limit_s,
+                max_wait_s=plan.limit_s,
                 signed_ahead=IN_MEMORY,
                 slot_s=SLOT_S,
                 tries_again=plan.tries_again,
@@ -331,7 +331,7 @@ class _Network:
                         await load.opened.wait()
                         height = await client.final_height()
 
-            progress.say(f"{count:,} transactions, {plan.arrivals}, for {plan.seconds:g} s")
+            progress.echo(f"{count:,} transactions, {plan.arrivals}, for {plan.seconds:g} s")
             offset_s = time.time() - trio.current_time()
             async with trio.open_nursery() as others, trio.open_nursery() as nursery:
                 others.start_soon(measure_cores, {"generator": os.getpid()}, plan, load, cores)
@@ -353,11 +353,11 @@ class _Network:
     async def _follow_height(self, desk: RequestDesk, every_s: float) -> None:
         """Poll the loaded nodes for the height, since outcomes carry none while all transactions are refused."""
         for node in cycle(self._nodes):
-            with suppress(*UNREACHABLE), trio.move_on_after(_ANSWER_WITHIN_S) as patience:
+            with suppress(*UNREACHABLE), trio.move_on_after(_ANSWER_WITHIN_S) as timeout:
                 async with self.connect(node) as client:
                     while True:
                         desk.height = max(desk.height, await client.final_height())
-                        patience.deadline = trio.current_time() + every_s + _ANSWER_WITHIN_S
+                        timeout.deadline = trio.current_time() + every_s + _ANSWER_WITHIN_S
                         await trio.sleep(every_s)
             await trio.sleep(every_s)
 
@@ -368,11 +368,11 @@ class _Network:
 
     async def _find_late(self, load: Generator, within_s: float) -> None:
         """Look up the transactions that were given up, until no more of them become final."""
-        with trio.move_on_after(within_s + _LOOK_AGAIN_S), suppress(*UNREACHABLE):  # Then they stay timed out.
+        with trio.move_on_after(within_s + _POLL_AGAIN_S), suppress(*UNREACHABLE):  # Then they stay timed out.
             before = None
             while load.flights and len(load.flights) != before:
                 before = len(load.flights)
-                await trio.sleep(_LOOK_AGAIN_S)
+                await trio.sleep(_POLL_AGAIN_S)
                 async with self.connect() as client:
                     await load.find_late(lambda orders: look_up(client, orders))
 
@@ -398,7 +398,7 @@ async def _wait_for_start(start_ms: int, ahead_s: float, progress: Progress) -> 
     if left_s < 0:
         what = f"this generator was ready {-left_s:.1f} s after the start {time_text(start_ms)}"
         raise P2PLedgerError(what, hint="Leave more time with --start and --every", code="start_missed")
-    progress.say(f"waiting {left_s:.0f} s, until {time_text(start_ms)}")
+    progress.echo(f"waiting {left_s:.0f} s, until {time_text(start_ms)}")
     await trio.sleep(max(0, left_s - ahead_s))
 
 

@@ -102,10 +102,10 @@ def commit_of() -> str:
     if not (root / ".git").exists():  # Git would find the repository of a project that has installed this package.
         return ""
     try:
-        told = subprocess.run(
+        reported = subprocess.run(
             ["git", "describe", "--always", "--dirty=+", "--abbrev=12", "--exclude=*"],
             cwd=root, capture_output=True, text=True, check=False, timeout=10,
         )  # fmt: skip
     except (OSError, subprocess.TimeoutExpired):
         return ""
-    return told.stdout.strip() if told.returncode == 0 else ""
+    return reported.stdout.strip() if reported.returncode == 0 else ""

@@ -37,7 +37,7 @@ from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 _START_MS: Final = 1_772_409_600_000
@@ -82,8 +82,8 @@ class Market:
 
     def blocks(self) -> Iterator[Mix]:
         """Return blocks with the same transfers between the same brokers, and a growing share under rules."""
-        dice = random.Random(1)
-        pairs = [dice.sample(self._names, 2) for _ in range(self.count)]
+        rng = random.Random(1)
+        pairs = [rng.sample(self._names, 2) for _ in range(self.count)]
         offers = [self._offer(seller) for seller, _ in pairs]
         plain = [self._transfer(seller, buyer, _PLAIN) for seller, buyer in pairs]
         ruled = [self._transfer(seller, buyer, _RULED) for seller, buyer in pairs]
@@ -102,8 +102,8 @@ class Market:
 
     def settlements(self, count: int) -> Callable[[], None]:
         """Return a function that instructs ``count`` two-leg trades from both sides, and settles them a day later."""
-        dice = random.Random(2)
-        pairs = [dice.sample(self._names, 2) for _ in range(count)]
+        rng = random.Random(2)
+        pairs = [rng.sample(self._names, 2) for _ in range(count)]
         sides = [self._side(seller, buyer, at) for at in (0, 1) for seller, buyer in pairs]
         columns, version, height = [self._columns(sides)], self._version, self._height + 1
         tomorrow = replace(self._header(height + 1), time_ms=_START_MS + DAY_MS)

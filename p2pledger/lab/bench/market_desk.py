@@ -57,7 +57,7 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterA
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo
 from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import read_rate
 
 REGULATORS: Final = (MemberPlan("REGULATOR", ("regulator",)), MemberPlan("COURT", ("regulator",)))
@@ -69,7 +69,7 @@ _INVESTORS_AT_ONCE: Final = 500
 _MAX_OPERATIONS: Final = 128
 _MAX_OPERATION_BYTES: Final = 200
 _SETTLED_AT_ONCE: Final = 16
-_LOOK_EVERY_S: Final = 0.25
+_POLL_INTERVAL_S: Final = 0.25
 _Group = tuple[Sequence[str], list[Operation]]
 """The names of some signers, and the operations that they sign."""
 
@@ -115,7 +115,7 @@ class MarketDesk(OrderFlowDesk):
             investors = self._people.investors
             for at in range(0, len(investors), _INVESTORS_AT_ONCE):
                 if at % (20 * _INVESTORS_AT_ONCE) == 0:
-                    progress.say(f"registering investors: {at:,} of {len(investors):,}")
+                    progress.echo(f"registering investors: {at:,} of {len(investors):,}")
                 await self._register(client, at)
             await self._allocate(client)
             await self._freeze(client)
@@ -243,7 +243,7 @@ class MarketDesk(OrderFlowDesk):
         async def repeat(kind: str, step: Callable[[Client, list[Instruct]], Awaitable[None]]) -> None:
             async with self._cluster.connect() as client:
                 while not ended.is_set() or self._matched[kind]:
-                    await trio.sleep(_LOOK_EVERY_S)
+                    await trio.sleep(_POLL_INTERVAL_S)
                     sides, self._matched[kind] = self._matched[kind], []
                     await step(client, sides)
 

@@ -21,7 +21,7 @@ from p2pledger.lab.load.trades import Trade, World
 from p2pledger.market.features.exchange.rows import BookRow, Ticker
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, SetBook, Side, book_id
 from p2pledger.primitives.names import asset_id, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _MAX_OPENING_ORDERS: Final = 20_000
 NO_TRADE: Final = Trade.plain("", "", "", 0, "", price=0)

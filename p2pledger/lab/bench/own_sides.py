@@ -43,7 +43,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 SIDES: Final = 2
 """The transactions of one trade."""
@@ -74,7 +74,7 @@ class OwnSidesDesk(VenueDesk):
     async def open(self, progress: Progress) -> None:
         """Open the market, and the customers' accounts. Raises P2PLedgerError if the ledger refuses an operation."""
         count = _CUSTOMERS_PER_SECURITY * len(self._securities)
-        progress.say(f"opening {count * len(self._world.brokers):,} customers' accounts")
+        progress.echo(f"opening {count * len(self._world.brokers):,} customers' accounts")
         await self._execute([replace(self._calendar(), real_time=True)], VENUE.name)
         for broker in self._world.brokers:
             await self._open_customers(broker, count)

@@ -43,11 +43,11 @@ class Checker:
     wrong_calls: int = 0
 
     async def run(self, cluster: Cluster, world: World, task_status: trio.TaskStatus[None]) -> None:
-        dice, size = random.Random(self.plan.seed), self.call_size
+        rng, size = random.Random(self.plan.seed), self.call_size
         accounts, assets = list(map(genesis_account_id, world.brokers)), list(map(asset_id, world.opening))
         amounts = [100, 200, 500, 1_000, 5_000, _TOO_MUCH]
         calls = [
-            (dice.choices(accounts, k=size), dice.choices(assets, k=size), dice.choices(amounts, k=size))
+            (rng.choices(accounts, k=size), rng.choices(assets, k=size), rng.choices(amounts, k=size))
             for _ in range(_DIFFERENT_CALLS)
         ]
         every_s = size / self.checks_per_s

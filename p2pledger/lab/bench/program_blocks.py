@@ -16,7 +16,7 @@ from typing import Final
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.lab.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_deployments, slow_programs
-from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
+from p2pledger.market.conditions.permissions import MAX_PERMISSIONS
 from p2pledger.market.gas import GAS_PER_MS
 from p2pledger.primitives.chain.parameters import MAX_GAS, Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, SignedTransaction, Transfer
@@ -25,7 +25,7 @@ from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 BUDGET_GAS: Final = GAS_PER_MS * Parameters().view_timeout_ms
@@ -64,7 +64,7 @@ class _Ledger(Chain):
     def add_permissions(self) -> None:
         """Add the maximum number of permissions. Each is evaluated for every call and payment, and refuses none."""
         operator, codes = genesis_account_id("csdc"), (Transfer.code, CallProgram.code)
-        for number in range(MOST_PERMISSIONS):
+        for number in range(MAX_PERMISSIONS):
             denial = SetPermission(operator, f"p{number}", Effect.DENY, RoleNumber(0), b"", codes, most_amount=10**12)
             self.block(START_MS, [self.signed(denial, "csdc")])
 
@@ -117,7 +117,7 @@ def measure(
     permissioned.add_permissions()
     programs = slow_programs(_CASH, _BANK, [plain.deploy(LARGE_CODE) for _ in range(_LARGE_PROGRAMS)])
     cases = [(plain, *each) for each in programs] + [
-        (permissioned, f"{name}, {MOST_PERMISSIONS} permissions", code, loops)
+        (permissioned, f"{name}, {MAX_PERMISSIONS} permissions", code, loops)
         for name, code, loops in programs
         if name in _UNDER_PERMISSIONS
     ]

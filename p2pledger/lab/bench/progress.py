@@ -8,7 +8,7 @@ from typing import Protocol
 class Progress(Protocol):
     """Receives a measurement's progress."""
 
-    def say(self, sentence: str, /) -> None:
+    def echo(self, sentence: str, /) -> None:
         """Report the current step."""
 
     def show(self, elapsed_s: float, expected_s: float, done: int, /) -> None:

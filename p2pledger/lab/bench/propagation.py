@@ -29,8 +29,8 @@ from p2pledger.primitives.errors import InvalidInput
 SHARES: Final = (50, 67, 90, 100)
 """Shares of the voting weight, in per cent; 67 stands for a quorum: more than two thirds."""
 CLOCKS: Final = ("data", "voted", "final", "executed")
-_LEAST_SIZES: Final = 6
-_LEAST_SPAN: Final = 100
+_MIN_SIZES: Final = 6
+_MIN_SPAN: Final = 100
 _SAME_SIZE: Final = 1.2
 """The largest ratio at which two sizes count as equal, since a block counts as full from 85 % of its capacity."""
 
@@ -224,7 +224,7 @@ def fit_times(points: Sequence[tuple[float, float]], quantile: float = 0.5) -> F
     count as one.
     """
     groups = _groups(points)
-    if len(groups) < _LEAST_SIZES or groups[-1][0] < _LEAST_SPAN / _SAME_SIZE * groups[0][0]:
+    if len(groups) < _MIN_SIZES or groups[-1][0] < _MIN_SPAN / _SAME_SIZE * groups[0][0]:
         return None
     best: tuple[float, Fit] | None = None
     for below in range(1, len(groups) - 1):

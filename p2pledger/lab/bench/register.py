@@ -14,7 +14,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 SHARE: Final = asset_id("US0378331005@CSDC")

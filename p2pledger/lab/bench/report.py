@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from p2pledger.engine.storage.files import write_output
 from p2pledger.lab.bench.finality import withheld_of
-from p2pledger.lab.bench.headings import TEXTS, figure_text, heading, interval_text, telling_columns
+from p2pledger.lab.bench.headings import TEXTS, figure_text, heading, informative_columns, interval_text
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
@@ -26,7 +26,7 @@ from p2pledger.lab.bench.tally import interval_s
 from p2pledger.lab.bench.year.summary import year_plots
 from p2pledger.primitives.errors import InvalidInput
 
-_MOST_COLUMNS: Final = 10
+_MAX_COLUMNS: Final = 10
 """The most columns that fit on a page."""
 _SENTENCES: Final = ("faults", "why")
 """The columns that hold a sentence about a failure, instead of a figure."""
@@ -116,17 +116,17 @@ def _table(rows: Sequence[Mapping[str, Any]]) -> str:
     """
     if not rows:
         return "<p>No rows yet.</p>"
-    shown = telling_columns(rows)
-    if len(shown) > _MOST_COLUMNS >= len(rows):
+    shown = informative_columns(rows)
+    if len(shown) > _MAX_COLUMNS >= len(rows):
         body = "".join(f"<tr>{_head(name)}{''.join(_cell(row, name) for row in rows)}</tr>" for name in shown)
         return f'<table class="turned">{body}</table>'
     narrow = [name for name in shown if name not in _SENTENCES]
     lines = [f"<tr>{''.join(map(_head, narrow))}</tr>"]
     for row in rows:
-        said = "; ".join(str(row[name]) for name in _SENTENCES if row.get(name))
-        lines.append(f"<tr{' class=said' if said else ''}>{''.join(_cell(row, name) for name in narrow)}</tr>")
-        if said:
-            lines.append(f'<tr><td class="words" colspan="{len(narrow)}">{escape(said)}</td></tr>')
+        stated = "; ".join(str(row[name]) for name in _SENTENCES if row.get(name))
+        lines.append(f"<tr{' class=said' if stated else ''}>{''.join(_cell(row, name) for name in narrow)}</tr>")
+        if stated:
+            lines.append(f'<tr><td class="words" colspan="{len(narrow)}">{escape(stated)}</td></tr>')
     return f"<table>{''.join(lines)}</table>"
 
 
@@ -238,15 +238,15 @@ def _gossip_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterat
     )
 
 
-def _is_as_asked(plan: Mapping[str, Any], asked: Mapping[str, Any]) -> bool:
+def _is_as_requested(plan: Mapping[str, Any], requested: Mapping[str, Any]) -> bool:
     """Return whether a run used the requested network, and not a variant with a constraint removed."""
-    same = all(plan[name] == asked[name] for name in ("workload", "network", "disk"))
+    same = all(plan[name] == requested[name] for name in ("workload", "network", "disk"))
     delay = "batch_delay_ms"
-    return same and plan["parameters"].get(delay) == asked["parameters"].get(delay)
+    return same and plan["parameters"].get(delay) == requested["parameters"].get(delay)
 
 
 def _capacity_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    runs = [run for run in runs if not run["faults"] and _is_as_asked(run["plan"], results.arguments["plan"])]
+    runs = [run for run in runs if not run["faults"] and _is_as_requested(run["plan"], results.arguments["plan"])]
     frontier = [row for row in results.summary.get("frontier", ()) if row["bytes_per_s"]]
     yield plot(
         "Sustained throughput by block size",

@@ -37,7 +37,7 @@ from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 
 _GROUP: Final = 1_024
 _TASKS: Final = 128

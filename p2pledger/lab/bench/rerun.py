@@ -10,7 +10,7 @@ from p2pledger.lab.bench import capacity, finality, gossip, storage, tune
 from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
-from p2pledger.lab.bench.size.question import Question
+from p2pledger.lab.bench.size.goal import Goal
 from p2pledger.lab.bench.size.run import size_network
 from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.bench.year.run import measure_year
@@ -37,7 +37,7 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
             case "storage":
                 measure = partial(storage.measure_storage, storage.Settings.of(before.arguments))
             case "size":
-                measure = partial(size_network, Question(**before.arguments))
+                measure = partial(size_network, Goal(**before.arguments))
             case "tune":
                 measure = partial(tune.tune, tune.Settings(**before.arguments))
             case "year":

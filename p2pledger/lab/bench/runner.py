@@ -63,21 +63,21 @@ def fresh_run(
             process.stdin.write(json.dumps(task).encode())
         values: dict[str, Any] | None = None
         for line in process.stdout:
-            told = json.loads(line)
-            if "say" in told:
-                progress.say(told["say"])
-            elif "show" in told:
-                progress.show(*told["show"])
-            elif "error" in told:
+            reported = json.loads(line)
+            if "say" in reported:
+                progress.echo(reported["say"])
+            elif "show" in reported:
+                progress.show(*reported["show"])
+            elif "error" in reported:
                 # It ends by itself now; to interrupt it while it does would only make it complain.
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(_END_WITHIN_S)
                 if overdue.is_set():
                     break  # the error is what the interruption made of it
-                error = told["error"]
+                error = reported["error"]
                 raise P2PLedgerError(error.pop("what"), **error)
             else:
-                values = told["run"]
+                values = reported["run"]
         code = process.wait()
     except BaseException:
         process.send_signal(signal.SIGINT)

@@ -370,7 +370,7 @@ async def run_plan(
     # A script finds the sample assets, as in 'cluster up'.
     options: dict[str, Any] = {"members": members, "opening": script is not None}
     options |= application_options(plan.workload, count)
-    progress.say(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
+    progress.echo(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
     with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
         network = beside.path / "network.toml"
         network.write_text(plan.network, encoding="utf-8")
@@ -420,7 +420,7 @@ async def _run_on(
 ) -> Run:
     async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
         if script is None:
-            progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
+            progress.echo(f"opening the ledger: {source.world.assets_count:,} assets")
             await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
         market = None
         if plan.workload == MARKET:
@@ -432,13 +432,13 @@ async def _run_on(
             await sides.open(progress)
         # After the opening, which a limit on the work of a block would only prolong.
         if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
-            progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
+            progress.echo(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
             await put_in_force(cluster, terms)
         scripted = None
         if script is not None:
             member, keypairs = DEPOSITORIES[0], cluster.consortium.member_keys.values()
             ledger = WorkloadLedger(await cluster.client(member), keypairs)
-            setup = Setup(ledger, member, random.Random(plan.seed), count, progress.say)
+            setup = Setup(ledger, member, random.Random(plan.seed), count, progress.echo)
             requests = RequestDesk(plan.workload, script, setup)
             scripted = await stack.enter_async_context(requests.orders(cluster.directory, signed=count))
         async with cluster.connect() as client:
@@ -473,7 +473,7 @@ async def _run_on(
         if scripted is None:
             books = Books(source.world) if sides is None else sides.books
             orders = _entered(orders, books) if flow is None and sides is None else orders
-            progress.say(f"signing {count:,} orders")
+            progress.echo(f"signing {count:,} orders")
         if scripted is None and count > IN_MEMORY:
             spool = stack.enter_context(closing(Spool(cluster.directory)))
             await spool.fill(islice(orders, count))
@@ -488,7 +488,7 @@ async def _run_on(
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
             connect=lambda index: _gateway(cluster, index, recorder) if calls is None else nullcontext(calls),
-            patience_s=plan.limit_s,
+            max_wait_s=plan.limit_s,
             signed_ahead=IN_MEMORY,
             slot_s=SLOT_S,
             tries_again=plan.tries_again,
@@ -522,9 +522,9 @@ async def _run_on(
         if calls is not None:
             calls.on_outcome, processes["service"] = load.seen_final, calls.interface.pid
         if plan.has_index:
-            progress.say("waiting for the index")
+            progress.echo("waiting for the index")
             processes["index"] = await _index_process(cluster)
-        progress.say(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
+        progress.echo(f"{load.count:,} orders, {plan.arrivals}, for {plan.seconds:g} s")
         series: list[tuple[float, int, int]] = []
         usage: dict[str, Usage] = {}
         cores: dict[str, float] = {}
@@ -558,8 +558,8 @@ async def _run_on(
         if sides is not None:
             async with cluster.connect(oversees=True) as client:
                 settling_s = await sides.wait_settled(client)
-        progress.say("waiting until all nodes agree, and recounting")
-        faults, last_height = await _judge(cluster, plan, load, books, tally, height, flow, sides)
+        progress.echo("waiting until all nodes agree, and recounting")
+        faults, last_height = await _validate(cluster, plan, load, books, tally, height, flow, sides)
         if venue is not None and not faults:
             faults = await venue.faults(())
         for flight in load.flights.values() if tally.on_wait is not None else ():
@@ -732,7 +732,7 @@ async def measure_cores(processes: Mapping[str, int], plan: Plan, load: Generato
         cores[name] = round(max(0.0, usage_of(processes[name]).cpu_s - cpu_s) / (trio.current_time() - begun_s), 4)
 
 
-async def _judge(
+async def _validate(
     cluster: Cluster,
     plan: Plan,
     load: Generator,

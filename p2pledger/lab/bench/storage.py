@@ -98,7 +98,7 @@ def measure_storage(settings: Settings, folder: Path, progress: Progress) -> Res
     note = f"{settings.plan.validators} validators on {machine.cores} cores; the files are those of one of them"
     results = Results.create(folder, "storage", settings.values(), machine, note)
     for number in range(settings.runs):
-        progress.say(f"run {number + 1} of {settings.runs}")
+        progress.echo(f"run {number + 1} of {settings.runs}")
         results.add_run(fresh_run("storage", asdict(settings.plan), progress))
         results.keep(rows_of(list(results.runs())))
     results.finish(results.rows)
@@ -128,18 +128,18 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
     with TemporaryFolder("p2pledger-bench-") as beside:
         directory = beside.path / "cluster"
         directory.with_name(NETWORK_FILE).write_text(plan.network, encoding="utf-8")
-        progress.say(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
+        progress.echo(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
         async with _cluster(plan, directory) as cluster:
             source = workload(plan.workload, plan.trades, plan.seed, money_register=BANK)
             await open_world(cluster, source.world, timeout_s=120.0)
             await _agree(cluster)
         opened = _weigh(cluster, directory)
         async with _cluster(plan, directory) as cluster:
-            progress.say(f"settling {plan.trades:,} trades")
+            progress.echo(f"settling {plan.trades:,} trades")
             await _settle(cluster, plan, progress)
             before = await _agree(cluster)
         settled = _weigh(cluster, directory)
-        progress.say("starting again from the disk")
+        progress.echo("starting again from the disk")
         began_s = trio.current_time()
         async with _cluster(plan, directory) as cluster:
             ready_s = trio.current_time() - began_s
@@ -163,7 +163,7 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
 
 async def _lighter(plan: StoragePlan, stopped: Cluster, faults: list[str], progress: Progress) -> dict[str, float]:
     """Measure a pruned node and a light client, and add any problems to ``faults``."""
-    progress.say("pruning")
+    progress.echo("pruning")
     directory, name = stopped.directory, stopped.nodes[0]
     folder, state = node_directory(directory, name), directory.with_name("light.state")
     write_config(replace(load_config(folder), snapshot_every=1))

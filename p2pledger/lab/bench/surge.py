@@ -36,7 +36,7 @@ _OVERLOAD: Final = 1.3
 """The offered load, as a multiple of the initial block capacity."""
 _VOTE_AT: Final = 0.2
 """The share of the run after which the proposal is made."""
-_PATIENCE_S: Final = 120.0
+_TIMEOUT_S: Final = 120.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class Surge:
 async def measure(
     block_bytes: int,
     seconds: float,
-    say: Callable[[str], None],
+    echo: Callable[[str], None],
     vote_at: float = _VOTE_AT,
     *,
     overrides: Mapping[str, int] | None = None,
@@ -96,11 +96,11 @@ async def measure(
         batch_delay_ms=_INTERVAL_MS,
         view_timeout_ms=4_000,
     )
-    say(f"starting {_VALIDATORS} validators")
+    echo(f"starting {_VALIDATORS} validators")
     async with Cluster(
         _VALIDATORS, seed=1, brokers=len(BROKERS), parameters=parameters, opening=False, network=network
     ) as cluster:
-        await open_world(cluster, source.world, timeout_s=_PATIENCE_S)
+        await open_world(cluster, source.world, timeout_s=_TIMEOUT_S)
 
         @asynccontextmanager
         async def gateway(index: int) -> AsyncIterator[DirectSession]:
@@ -110,18 +110,18 @@ async def measure(
         desk = OrderDesk(cluster.consortium, 1)
         orders = (desk.sign(trade, parameters.replay_window) for trade in source.trades)
         load = Load(
-            orders, moments=moments, nodes=_VALIDATORS, gateways=_VALIDATORS, connect=gateway, patience_s=_PATIENCE_S,
+            orders, moments=moments, nodes=_VALIDATORS, gateways=_VALIDATORS, connect=gateway, max_wait_s=_TIMEOUT_S,
             slot_s=0.02,
         )  # fmt: skip
         await load.sign_ahead()
-        say(f"{rate:,.0f} trades a second for {seconds:g} s")
+        echo(f"{rate:,.0f} trades a second for {seconds:g} s")
         height = sys.maxsize
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(load.run)
                 await load.opened.wait()
                 await trio.sleep_until(load.started_s + vote_at * seconds)
-                say(f"voting for blocks of {_FACTOR * block_bytes:,} bytes")
+                echo(f"voting for blocks of {_FACTOR * block_bytes:,} bytes")
                 height = await vote(cluster, {"block_bytes": _FACTOR * block_bytes})
         finally:
             keep(phases := _phases(load, height, block_bytes, seconds))

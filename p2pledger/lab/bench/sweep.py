@@ -145,7 +145,7 @@ class _Point:
 
 
 class _LoggedProgress:
-    def say(self, sentence: str) -> None:
+    def echo(self, sentence: str) -> None:
         _log.debug("%s", sentence)
 
     def show(self, elapsed_s: float, expected_s: float, done: int) -> None:

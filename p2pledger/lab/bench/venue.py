@@ -16,7 +16,7 @@ from p2pledger.primitives.market.calendars import Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import asset_id, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import NO_OFFSET
 
 VENUE: Final = MemberPlan("EXCHANGE", ("venue",))

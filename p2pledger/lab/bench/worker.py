@@ -25,24 +25,24 @@ if TYPE_CHECKING:
 _reports = sys.__stdout__
 
 
-def _tell(key: str, value: Any) -> None:
+def _report(key: str, value: Any) -> None:
     print(json.dumps({key: value}), file=_reports, flush=True)
 
 
-def _tell_error(**error: str) -> None:
+def _report_error(**error: str) -> None:
     try:
-        _tell("error", error)
+        _report("error", error)
     except BrokenPipeError:
         # Whoever asked was killed, and nobody reads this. The interpreter must not try it again when it ends.
         os.dup2(os.open(os.devnull, os.O_WRONLY), (_reports or sys.stdout).fileno())
 
 
-class _Told:
-    def say(self, sentence: str) -> None:
-        _tell("say", sentence)
+class _Reported:
+    def echo(self, sentence: str) -> None:
+        _report("say", sentence)
 
     def show(self, elapsed_s: float, expected_s: float, committed: int) -> None:
-        _tell("show", [elapsed_s, expected_s, committed])
+        _report("show", [elapsed_s, expected_s, committed])
 
 
 def main(execute: Callable[[dict[str, Any], Progress], object] | None = None) -> int:
@@ -52,7 +52,7 @@ def main(execute: Callable[[dict[str, Any], Progress], object] | None = None) ->
     """
     try:
         with interrupt_on_sigterm():  # Importing takes longer than many an interruption waits.
-            _tell("run", (execute or _run)(json.load(sys.stdin), _Told()))
+            _report("run", (execute or _run)(json.load(sys.stdin), _Reported()))
     except BaseException as error:
         from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
@@ -62,11 +62,11 @@ def main(execute: Callable[[dict[str, Any], Progress], object] | None = None) ->
             return 130
         for cause in causes:
             if isinstance(cause, P2PLedgerError):
-                _tell_error(**{name: getattr(cause, name) for name in ("code", "what", "where", "why", "hint")})
+                _report_error(**{name: getattr(cause, name) for name in ("code", "what", "where", "why", "hint")})
                 return 1
         for cause in causes:
             if isinstance(cause, OSError):
-                _tell_error(code="system", what=str(cause), where="", why="", hint="")
+                _report_error(code="system", what=str(cause), where="", why="", hint="")
                 return 1
         raise
     return 0

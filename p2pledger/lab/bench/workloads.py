@@ -67,9 +67,9 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
     if kind == "file" and colon:
         return _from_file(Path(rest), count)
     world = generated_world(money_register, BROKERS)
-    dice = random.Random(f"p2pledger bench {name} {seed}")
+    rng = random.Random(f"p2pledger bench {name} {seed}")
     if kind and rest:
-        return _source_of(list(_judged(name, trades_of(name, world, dice, count))), f"{name}, seed {seed}")
+        return _source_of(list(_validated(name, trades_of(name, world, rng, count))), f"{name}, seed {seed}")
     require_known(name)
     if name == THOUSAND_LEG:
         return TradeSource(world, iter(()), count, f"{count:,} instructions of a thousand legs, seed {seed}")
@@ -77,7 +77,7 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
         return TradeSource(world, iter(()), count, f"{count:,} trading orders and cancellations, seed {seed}")
     if name == MARKET:
         return TradeSource(world, iter(()), count, f"{count:,} transactions of a market, seed {seed}")
-    trades = islice(WORKLOADS[name](world, dice), count)
+    trades = islice(WORKLOADS[name](world, rng), count)
     return TradeSource(world, trades, count, f"{name}: {count:,} trades, seed {seed}")
 
 
@@ -91,43 +91,43 @@ def require_known(name: str, without: Sequence[str] = ()) -> None:
         raise InvalidInput(f"no workload is called {name!r}", hint=hint, code="unknown_workload")
 
 
-def _dvp(world: World, dice: random.Random) -> Iterator[Trade]:
+def _dvp(world: World, rng: random.Random) -> Iterator[Trade]:
     money, number = world.moneys[0][0], 0
     while True:
-        seller, buyer = dice.sample(world.brokers, 2)
-        item = dice.choice(world.instruments)
-        asset, quantity = item.asset(dice.choice(item.registers)), dice.randint(1, 50) * 100
-        yield Trade(number, seller, buyer, asset, asset, quantity, money, quantity * dice.randint(500, 20_000))
+        seller, buyer = rng.sample(world.brokers, 2)
+        item = rng.choice(world.instruments)
+        asset, quantity = item.asset(rng.choice(item.registers)), rng.randint(1, 50) * 100
+        yield Trade(number, seller, buyer, asset, asset, quantity, money, quantity * rng.randint(500, 20_000))
         number += 1
 
 
-def _transfers(world: World, dice: random.Random) -> Iterator[Trade]:
-    for trade in _dvp(world, dice):
+def _transfers(world: World, rng: random.Random) -> Iterator[Trade]:
+    for trade in _dvp(world, rng):
         yield Trade(
             trade.number, trade.seller, trade.buyer, trade.source, trade.target, trade.quantity, trade.money, price=0
         )
 
 
-def _payments(world: World, dice: random.Random) -> Iterator[Trade]:
-    for trade in _dvp(world, dice):
+def _payments(world: World, rng: random.Random) -> Iterator[Trade]:
+    for trade in _dvp(world, rng):
         yield Trade(
             trade.number, trade.seller, trade.buyer, trade.money, trade.money, trade.price, trade.money, price=0
         )
 
 
-def _hot_account(world: World, dice: random.Random) -> Iterator[Trade]:
+def _hot_account(world: World, rng: random.Random) -> Iterator[Trade]:
     house, sides = world.brokers[0], cycle((True, False))
-    for trade, is_sale in zip(_dvp(world, dice), sides, strict=False):
+    for trade, is_sale in zip(_dvp(world, rng), sides, strict=False):
         other = trade.seller if trade.seller != house else trade.buyer
         seller, buyer = (house, other) if is_sale else (other, house)
         yield Trade(trade.number, seller, buyer, trade.source, trade.target, trade.quantity, trade.money, trade.price)
 
 
-def _cross(world: World, dice: random.Random) -> Iterator[Trade]:
+def _cross(world: World, rng: random.Random) -> Iterator[Trade]:
     bonds = [item for item in world.instruments if len(item.registers) == 2]
-    for trade in _dvp(world, dice):
-        item = dice.choice(bonds)
-        source, target = (item.asset(register) for register in dice.sample(item.registers, 2))
+    for trade in _dvp(world, rng):
+        item = rng.choice(bonds)
+        source, target = (item.asset(register) for register in rng.sample(item.registers, 2))
         yield Trade(trade.number, trade.seller, trade.buyer, source, target, trade.quantity, trade.money, trade.price)
 
 
@@ -183,7 +183,7 @@ def _trade(table: Table, number: int, line: Line) -> Trade:
     return trade
 
 
-def _judged(name: str, trades: Iterable[Trade]) -> Iterator[Trade]:
+def _validated(name: str, trades: Iterable[Trade]) -> Iterator[Trade]:
     """Return a function's trades, numbered. Raises InvalidInput for the first invalid trade, or if there is none."""
     number = -1
     for number, trade in enumerate(trades):

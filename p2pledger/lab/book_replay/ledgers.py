@@ -18,7 +18,7 @@ from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.exchange.executions import executions_of
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.holdings import queries
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import Reading
@@ -32,7 +32,7 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionKind
 from p2pledger.primitives.responses.trading import BookDepth
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
@@ -44,7 +44,7 @@ VENUE: Final = "venue"
 TRADERS: Final = {Side.BUY: "buyers", Side.SELL: "sellers"}
 """The trader for each side. One party enters all bids and another all asks, so no party trades with itself."""
 _MEMBERS: Final = (MemberPlan(VENUE, ("venue",)), *(MemberPlan(name, ("broker",)) for name in TRADERS.values()))
-_PATIENCE_S: Final = 120.0
+_TIMEOUT_S: Final = 120.0
 _POLL_S: Final = 0.01
 
 
@@ -114,7 +114,7 @@ class LocalLedger:
         done = execute_block(self._version, batches, header=header, spec=spec)
         if done.faults:
             raise P2PLedgerError("a rule of the ledger has failed", why=str(done.faults[0]), code="internal_error")
-        for each in executions_of(self._version, done.version, time_ms, told(done, batches)):
+        for each in executions_of(self._version, done.version, time_ms, reported_items(done, batches)):
             if each.kind is ExecutionKind.FILL or each.cancelled_by == "owner":
                 quantity = amount_of(each.fill_quantity or each.quantity - each.filled, self._decimals)
                 price, liquidity = amount_of(each.fill_price, PRICE_DECIMALS), each.liquidity.name.lower()
@@ -150,7 +150,7 @@ class ClusterLedger:
 
     async def send(self, operations: Sequence[Operation], signers: Sequence[str]) -> Outcome:
         keypairs = [self._cluster.consortium.keypair(name) for name in signers]
-        return await self._client.transact(operations, genesis_account_id(signers[0]), keypairs, timeout_s=_PATIENCE_S)
+        return await self._client.transact(operations, genesis_account_id(signers[0]), keypairs, timeout_s=_TIMEOUT_S)
 
     async def depth(self, book: bytes, levels: int) -> BookDepth:
         while True:
@@ -180,7 +180,7 @@ class ClusterLedger:
         from p2pledger.lab.demo.recount import recount
         from p2pledger.lab.load.chain import wait_agreement
 
-        standings = await wait_agreement(self._cluster, _PATIENCE_S, await self._client.final_height())
+        standings = await wait_agreement(self._cluster, _TIMEOUT_S, await self._client.final_height())
         agree = len(standings) == len(self._cluster.nodes) and len(set(standings.values())) == 1
         found = [*(await self._client.supply()).findings, *(await recount(self._client))[1]]
         return found if agree else [*found, "the validators do not agree on the state"]

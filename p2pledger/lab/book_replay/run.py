@@ -34,7 +34,7 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, object_id
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.trading import BookDepth
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 from p2pledger.primitives.text.rates import NO_RATE
@@ -61,7 +61,7 @@ class Terms:
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class ReplayedTrade:
     """A trade of the replay. ``row`` is its cause: the incoming order, or the end of a call."""
 
     row: int
@@ -89,7 +89,7 @@ class Replayed:
     ``books`` has the book after each requested row. ``findings`` is empty if the accounts balance.
     """
 
-    trades: tuple[Trade, ...]
+    trades: tuple[ReplayedTrade, ...]
     refused: tuple[Objection, ...]
     differences: tuple[Objection, ...]
     books: Mapping[int, BookDepth]
@@ -210,14 +210,14 @@ class _Sender:
         units = int((row.quantity or Decimal(0)).scaleb(self._decimals, EXACT))
         return EnterTradingOrder(_ACCOUNTS[row.side], _salt(row), _BOOK, row.side, units, row.price, row.time_in_force)
 
-    def trades_in(self, events: Sequence[OrderEvent]) -> Iterator[Trade]:
+    def trades_in(self, events: Sequence[OrderEvent]) -> Iterator[ReplayedTrade]:
         fills = [each for each in events if each.liquidity]
         for older, newer in zip(fills[::2], fills[1::2], strict=True):
             one, other = self._entered[older.order], self._entered[newer.order]
             bid, ask = (one, other) if one.side is Side.BUY else (other, one)
             is_auction = newer.liquidity == "auction"  # It runs in the blocks after the one that ends the call.
             row = self._auctions[bisect_left(self._auctions, (newer.height, 0)) - 1][1] if is_auction else other.number
-            yield Trade(row, bid.order, ask.order, newer.price, newer.quantity)
+            yield ReplayedTrade(row, bid.order, ask.order, newer.price, newer.quantity)
 
     def differences_in(self, events: Sequence[OrderEvent]) -> Iterator[Objection]:
         for each in events:

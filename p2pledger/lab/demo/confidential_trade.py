@@ -48,7 +48,7 @@ async def played(
 ) -> AsyncIterator[PlayReport]:
     """Play the scenario, and yield its report while the cluster and the keepers still run."""
     began_s, members = time.monotonic(), [MemberPlan(name, ("regulator",)) for name in (_REGULATOR, "CBIRC")]
-    view.say(f"{_TITLE}\nstarting {validators} validator{'s' * (validators != 1)}")
+    view.echo(f"{_TITLE}\nstarting {validators} validator{'s' * (validators != 1)}")
     async with (
         Cluster(validators, seed=seed, directory=directory, index=True, members=members) as cluster,
         explored(cluster, view, is_wanted=explorer),
@@ -125,9 +125,9 @@ class _Story(Story):
         for operation in transaction.operations:
             assert isinstance(operation, TransferNotes)
             spent = ", ".join(note.note.hex()[:8] for note in operation.leg.inputs)
-            self.view.say(f"              {asset_text(operation.asset)} spends the notes {spent}, and makes")
+            self.view.echo(f"              {asset_text(operation.asset)} spends the notes {spent}, and makes")
             for note in operation.leg.outputs:
-                self.view.say(f"                owner {note.ticket.hex()[:16]}...  amount {note.low.hex()[:16]}...")
+                self.view.echo(f"                owner {note.ticket.hex()[:16]}...  amount {note.low.hex()[:16]}...")
         secrets = {"the price": encode(int(EXACT.multiply(_PRICE, 100)))}
         for party in (_SELLER, _BUYER):
             secrets[f"the name {party}"] = party.encode()
@@ -136,8 +136,8 @@ class _Story(Story):
         found = ", ".join(what for what, data in secrets.items() if data in line.signed)
         self._saw("the parties' names, accounts and keys, and the price, in those bytes", "none", found or "none")
         self._saw("its own check of the proofs and signatures", "ok", Reason(line.code).title)
-        self.view.say("              It can follow links: these notes came straight from public entries, which hints")
-        self.view.say("              at who traded. Each further trade blurs that, and the amounts stay hidden.")
+        self.view.echo("              It can follow links: these notes came straight from public entries, which hints")
+        self.view.echo("              at who traded. Each further trade blurs that, and the amounts stay hidden.")
 
     async def as_regulator(self, outcome: Outcome) -> None:
         self._begin(f"The regulator {_REGULATOR}, with its key and without asking anybody")

@@ -15,5 +15,5 @@ async def explored(cluster: Cluster, view: View, *, is_wanted: bool) -> AsyncIte
     """Serve the explorer during the ``with`` block, and show its address."""
     async with explorer_beside(cluster.directory, is_wanted=is_wanted) as address:
         if address:
-            view.say(f"{EXPLORER}{address}")
+            view.echo(f"{EXPLORER}{address}")
         yield

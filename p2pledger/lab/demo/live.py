@@ -48,7 +48,7 @@ def _finality_text(snapshot: Snapshot) -> str:
 class View(Protocol):
     """The interface of a progress display."""
 
-    def say(self, sentence: str) -> None: ...
+    def echo(self, sentence: str) -> None: ...
     def show(self, snapshot: Snapshot) -> None: ...
     def close(self) -> None: ...
 
@@ -61,13 +61,13 @@ class PlainView:
     every_s: float = 5.0
     _next_s: float = 0.0
 
-    def say(self, sentence: str) -> None:
+    def echo(self, sentence: str) -> None:
         print(sentence, file=self.file, flush=True)
 
     def show(self, snapshot: Snapshot) -> None:
         if snapshot.elapsed_s >= self._next_s:
             self._next_s = snapshot.elapsed_s + self.every_s
-            self.say(
+            self.echo(
                 f"{snapshot.elapsed_s:6.1f} s  height {snapshot.height}, {snapshot.sent:,} sent, "
                 f"{snapshot.committed:,} committed, {snapshot.rejected:,} rejected, "
                 f"{snapshot.per_s:,.0f}/s, finality {_finality_text(snapshot)}"
@@ -92,7 +92,7 @@ class LiveView:
         self._last: Snapshot | None = None
         self._live.start()
 
-    def say(self, sentence: str) -> None:
+    def echo(self, sentence: str) -> None:
         if sentence.startswith(EXPLORER):
             self._live.console.print(sentence, markup=False)
         else:

@@ -16,7 +16,7 @@ from p2pledger.lab.demo.live import View
 from p2pledger.primitives.responses.queries import ForkLine, HeadAnswer
 
 _MEET_WITHIN_S = 30.0
-_ASK_AGAIN_S = 0.1
+_QUERY_AGAIN_S = 0.1
 _LAST_WORDS_S = 1.0
 """The time after which all messages that were in flight across a cut have arrived."""
 
@@ -57,14 +57,14 @@ async def cut_and_heal(cluster: Cluster, seconds: float, view: View) -> Partitio
     names = tuple(cluster.nodes[:middle]), tuple(cluster.nodes[middle:])
     before = [await _head(cluster, half[0]) for half in names]
     cluster.cut(*names)
-    view.say(f"cut: {', '.join(names[0])} | {', '.join(names[1])}")
+    view.echo(f"cut: {', '.join(names[0])} | {', '.join(names[1])}")
     await trio.sleep(_LAST_WORDS_S)
     alone = [await _head(cluster, half[0]) for half in names]
     await trio.sleep(seconds - _LAST_WORDS_S)
     known = [set(await _forks(cluster, half[0])) for half in names]
     apart = [await _head(cluster, half[0]) for half in names]
     cluster.heal()
-    view.say(f"healed: the halves are at heights {apart[0].height} and {apart[1].height}")
+    view.echo(f"healed: the halves are at heights {apart[0].height} and {apart[1].height}")
     healed_s = trio.current_time()
     forked = apart[0].block != apart[1].block
     new: list[list[ForkLine]] = [[], []]
@@ -77,7 +77,7 @@ async def cut_and_heal(cluster: Cluster, seconds: float, view: View) -> Partitio
             together = [await _head(cluster, half[0]) for half in names]
             if together[0].block == together[1].block and (not forked or any(new) or not _may_leave(cluster)):
                 break
-            await trio.sleep(_ASK_AGAIN_S)
+            await trio.sleep(_QUERY_AGAIN_S)
     met_after_s = trio.current_time() - healed_s
     # The half that lost has given up the most.
     deepest = [max(forks, key=lambda fork: fork.depth, default=None) for forks in new]
@@ -97,7 +97,7 @@ async def cut_and_heal(cluster: Cluster, seconds: float, view: View) -> Partitio
     ]
     if fork is not None:
         winner = ", ".join(halves[1 - lost].nodes)
-        view.say(f"one chain again after {met_after_s:.1f} s, that of {winner}: {fork.reason}")
+        view.echo(f"one chain again after {met_after_s:.1f} s, that of {winner}: {fork.reason}")
     reason = "" if fork is None else fork.reason
     return Partition(seconds, (halves[0], halves[1]), forked, round(met_after_s, 2), max(depths), reason)
 

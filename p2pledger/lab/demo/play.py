@@ -58,14 +58,14 @@ from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME, Names, operation_kind
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message, refusing_rule_name
 from p2pledger.primitives.schema.amendments import stated_fields
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from p2pledger.primitives.text.amounts import amount_text, parse_amount, parse_explicit_amount
 
-_PATIENCE_S: Final = 30.0
+_TIMEOUT_S: Final = 30.0
 """Longest wait for the outcome of a step."""
 _AGREE_WITHIN_S: Final = 30.0
 """Longest wait until all nodes agree at the end."""
-_LOOK_AGAIN_S: Final = 0.05
+_POLL_AGAIN_S: Final = 0.05
 """The pause between two polls."""
 _ADVANCED: Final = "advanced"
 
@@ -164,8 +164,8 @@ async def played(
 ) -> AsyncIterator[PlayReport]:
     """Play a scenario, and yield its report while the cluster and its explorer still run."""
     began_s = time.monotonic()
-    view.say(f"{scenario.title}: {len(scenario.steps)} steps, seed {scenario.seed}")
-    view.say(f"starting {scenario.validators} validator{'s' * (scenario.validators != 1)}")
+    view.echo(f"{scenario.title}: {len(scenario.steps)} steps, seed {scenario.seed}")
+    view.echo(f"starting {scenario.validators} validator{'s' * (scenario.validators != 1)}")
     async with (
         Cluster(
             scenario.validators,
@@ -183,7 +183,7 @@ async def played(
 
 async def audited(cluster: Cluster, client: Client, view: View, height: int) -> tuple[bool, tuple[str, ...], int]:
     """Return whether all nodes agree from a height on, the faults in the books, and the height of their recount."""
-    view.say("\nwaiting until all nodes agree")
+    view.echo("\nwaiting until all nodes agree")
     standings = await wait_agreement(cluster, _AGREE_WITHIN_S, height)
     agree = len(standings) == len(cluster.nodes) and len(set(standings.values())) == 1
     findings = (await client.supply()).findings
@@ -220,12 +220,12 @@ class _Player:
         for step in self.scenario.steps:
             if step.chapter and step.chapter != chapter:
                 chapter = step.chapter
-                self.view.say(f"\n{chapter}")
+                self.view.echo(f"\n{chapter}")
             report = await self._step(step)
             reports.append(report)
-            self.view.say(report.line)
+            self.view.echo(report.line)
             if not report.ok and report.sentence:
-                self.view.say(f"              {report.sentence}")
+                self.view.echo(f"              {report.sentence}")
         agree, findings, height = await audited(self.cluster, await self._client(""), self.view, self.height)
         return PlayReport(
             self.scenario.name,
@@ -243,15 +243,15 @@ class _Player:
         begun = time.monotonic()
         try:
             if isinstance(step.does, Advance):
-                told = await self._advance(step.does)
+                reported = await self._advance(step.does)
             elif isinstance(step.does, Act):
-                told = await self._act(step, step.does)
+                reported = await self._act(step, step.does)
             else:
-                told = await self._look(step.does)
+                reported = await self._look(step.does)
         except InvalidInput as error:
             # Mostly because a step before has not made what this one is about.
-            told = (_expected_of(step.does), f"not possible: {error.what}", 0, False, "", error.hint)
-        expected, outcome, code, ok, rule, sentence = told
+            reported = (_expected_of(step.does), f"not possible: {error.what}", 0, False, "", error.hint)
+        expected, outcome, code, ok, rule, sentence = reported
         took_ms = (time.monotonic() - begun) * 1_000
         return StepReport(
             step.number,
@@ -302,7 +302,7 @@ class _Player:
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)
         begun = time.monotonic()
-        [outcome] = await client.submit_and_wait([data], timeout_s=_PATIENCE_S)
+        [outcome] = await client.submit_and_wait([data], timeout_s=_TIMEOUT_S)
         if act.measure:
             self.measured_ms[act.measure] = (time.monotonic() - begun) * 1_000
         self.height = max(self.height, outcome.height)
@@ -312,9 +312,9 @@ class _Player:
             for call, operation in zip(act.calls, operations, strict=True):
                 self._save(call, operation)
         ok = reason == act.expect and act.rule in rule
-        told = f"{reason}: {rule}" if rule else reason
+        reported = f"{reason}: {rule}" if rule else reason
         sentence = "" if outcome.code == 0 else reason_message(outcome.code)
-        return _expected_of(act), told, outcome.code, ok, rule, sentence
+        return _expected_of(act), reported, outcome.code, ok, rule, sentence
 
     async def _names(self, client: Client, operation: str, given: Mapping[str, Any]) -> Names:
         """Return the resolver of account names and asset decimals for one operation.
@@ -326,7 +326,9 @@ class _Player:
             self.decimals.update(await decimals_of(client, None))
         members = {name: genesis_account_id(name) for name in self.cluster.consortium.member_keys}
         decimals = {**dict.fromkeys(unknown, 0), **self.decimals}
-        return Names({**members, **self.accounts}, decimals, lambda told: self.view.say(f"              {told}"))
+        return Names(
+            {**members, **self.accounts}, decimals, lambda reported: self.view.echo(f"              {reported}")
+        )
 
     def _salt(self, what: str) -> bytes:
         """Return a deterministic salt, so that one scenario on one genesis creates the same objects."""
@@ -415,9 +417,9 @@ class _Player:
             ok = all(_alike(found.get(name, ""), text) for name, text in wanted.items())
             if ok or is_last:
                 break
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_AGAIN_S)
         shown = {name: found.get(name, "") for name in (wanted if ok or "refused" not in found else found)}
-        return _told(wanted), _told(wanted if ok else shown), 0, ok, "", ""
+        return _reported(wanted), _reported(wanted if ok else shown), 0, ok, "", ""
 
     async def _seen(self, what: str, of: Mapping[str, str]) -> dict[str, str]:
         """Return a node's answer as texts by name. A refusal appears as ``refused`` with its code."""
@@ -425,7 +427,7 @@ class _Player:
         while True:  # the node may be some milliseconds behind the one that told the last outcome
             if (await client.status()).final_height >= self.height:
                 break
-            await trio.sleep(_LOOK_AGAIN_S)
+            await trio.sleep(_POLL_AGAIN_S)
         try:
             if what in COMPANY_LOOKS:
                 [(name, text)] = of.items()
@@ -570,12 +572,12 @@ def _expected_of(does: Act | Look | Advance) -> str:
         case Act():
             return f"{does.expect}: {does.rule}" if does.rule else does.expect
         case Look():
-            return _told(does.expect)
+            return _reported(does.expect)
         case Advance():
             return _ADVANCED
 
 
-def _told(values: Mapping[str, str]) -> str:
+def _reported(values: Mapping[str, str]) -> str:
     return ", ".join(f"{name} {text}" for name, text in values.items())
 
 

@@ -32,7 +32,7 @@ async def played(
 ) -> AsyncIterator[PlayReport]:
     """Play the scenario, and yield its report while the cluster still runs."""
     began_s = time.monotonic()
-    view.say(f"{_TITLE}\nstarting {validators} validator{'s' * (validators != 1)}")
+    view.echo(f"{_TITLE}\nstarting {validators} validator{'s' * (validators != 1)}")
     async with (
         Cluster(validators, seed=seed, directory=directory, index=True) as cluster,
         explored(cluster, view, is_wanted=explorer),

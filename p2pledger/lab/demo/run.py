@@ -57,13 +57,13 @@ from p2pledger.primitives.errors import InvalidInput
 _BROKERS: Final = 16
 """The number of brokers that trade."""
 _MAX_SECONDS: Final = 1e6
-_PATIENCE_S: Final = 30.0
+_TIMEOUT_S: Final = 30.0
 """The seconds after which a client stops waiting for a trade."""
 _AGREE_WITHIN_S: Final = 60.0
 """Longest wait until all nodes agree at the end."""
-_LEAST_AWAY_S: Final = 2.0
+_MIN_AWAY_S: Final = 2.0
 """Shortest time for which a killed node stays away."""
-_LEAST_CUT_S: Final = 4.0
+_MIN_CUT_S: Final = 4.0
 """The shortest duration of a partition, in seconds."""
 _REFRESH_S: Final = 0.25
 """The time between two updates of the display."""
@@ -96,7 +96,7 @@ class Settings:
     def cut_s(self) -> float:
         """The length of a partition: enough for blocks on both sides, even under a lottery engine."""
         _, engine = resolve_profile_and_engine(self.profile, self.engine)
-        return max(_LEAST_CUT_S * (1.5 if engine in ("pow", "pos") else 1), self.window_s / 3)
+        return max(_MIN_CUT_S * (1.5 if engine in ("pow", "pos") else 1), self.window_s / 3)
 
     def check(self) -> Settings:
         """Return the settings if they can be run. Raises InvalidInput."""
@@ -160,9 +160,9 @@ async def run_demo(settings: Settings, view: View) -> Report:
     """Run the demonstration. The report says whether it passed. Raises P2PLedgerError if it cannot be run at all."""
     settings.check()
     brokers = tuple(f"broker-{i + 1}" for i in range(_BROKERS))
-    view.say(f"seed {settings.seed}, {core.description()}")
+    view.echo(f"seed {settings.seed}, {core.description()}")
     source = source_of(settings, brokers)
-    view.say(f"starting {settings.validators} validator{'' if settings.validators == 1 else 's'}")
+    view.echo(f"starting {settings.validators} validator{'' if settings.validators == 1 else 's'}")
     async with (
         Cluster(
             settings.validators,
@@ -211,14 +211,14 @@ class _Run:
         self.killed = False
         self.restarted = trio.Event()
         self.desk = OrderDesk(self.consortium, settings.seed)
-        self.patience_s = _PATIENCE_S + self._finality_s()
+        self.max_wait_s = _TIMEOUT_S + self._finality_s()
         self.load = Load(
             self._signed(source.trades),
             moments=[number / settings.rate_per_s for number in range(source.count)],
             nodes=len(cluster.nodes),
             gateways=max(2, len(cluster.nodes)),
             connect=self._connect,
-            patience_s=self.patience_s,
+            max_wait_s=self.max_wait_s,
         )
         self.load.on_final = self._on_final
 
@@ -268,13 +268,13 @@ class _Run:
 
     async def live(self) -> Report:
         await self._open_ledger()
-        self.view.say("signing the first trades")
+        self.view.echo("signing the first trades")
         await self.load.sign_ahead()
         for name in self.cluster.nodes:
             self.not_counted[name] = await self.cluster.node(name).stats()
         first_height = self.height
         expected_s = self.source.count / self.settings.rate_per_s
-        self.view.say(f"{self.source.count:,} trades at {self.settings.rate_per_s:g}/s for {expected_s:.1f} s")
+        self.view.echo(f"{self.source.count:,} trades at {self.settings.rate_per_s:g}/s for {expected_s:.1f} s")
         async with trio.open_nursery() as nursery:
             await nursery.start(self._watch, expected_s)
             if self.settings.kill:
@@ -285,15 +285,15 @@ class _Run:
             if self.settings.kill or self.settings.partition:
                 await self.restarted.wait()
             nursery.cancel_scope.cancel()
-        self.view.say("waiting until all nodes agree on one chain")
+        self.view.echo("waiting until all nodes agree on one chain")
         least_height = max(self.load.heights.values(), default=0)
         standings = await wait_agreement(self.cluster, _AGREE_WITHIN_S + self._finality_s(), least_height)
         nodes = await self._node_reports(standings)
-        return await self._judge(nodes, standings, first_height)
+        return await self._validate(nodes, standings, first_height)
 
     async def _open_ledger(self) -> None:
         world = self.source.world
-        self.view.say(f"opening the ledger: {world.assets_count:,} assets, {world.holdings_count:,} holdings")
+        self.view.echo(f"opening the ledger: {world.assets_count:,} assets, {world.holdings_count:,} holdings")
         await open_world(self.cluster, world, timeout_s=60.0 + self._finality_s())
         async with self._client(0) as client:
             self.height = (await client.status()).final_height
@@ -309,12 +309,12 @@ class _Run:
         )
         await self.cluster.kill(self.victim)
         self.killed = True
-        self.view.say(f"killed {self.victim} (SIGKILL)")
-        await trio.sleep(max(_LEAST_AWAY_S, expected_s / 3))
-        self.view.say(f"restarting {self.victim}")
+        self.view.echo(f"killed {self.victim} (SIGKILL)")
+        await trio.sleep(max(_MIN_AWAY_S, expected_s / 3))
+        self.view.echo(f"restarting {self.victim}")
         await self.cluster.restart(self.victim)
         self.restarted.set()
-        self.view.say(f"{self.victim} has caught up")
+        self.view.echo(f"{self.victim} has caught up")
 
     async def _cut_and_heal(self, expected_s: float) -> None:
         """Partition the network at a third of the window. Heal it at two thirds, or some seconds later."""
@@ -412,7 +412,7 @@ class _Run:
             )
         return tuple(reports)
 
-    async def _judge(
+    async def _validate(
         self, nodes: tuple[NodeReport, ...], standings: Mapping[str, Standing], first_height: int
     ) -> Report:
         load, settings = self.load, self.settings

@@ -83,8 +83,8 @@ PROGRAMS: Final = "programs"
 RSCOIN: Final = "rscoin"
 CONFIDENTIAL_TRADE: Final = "confidential_trade"
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
-_MOST_BROKERS: Final = 1_000
-_MOST_STEPS: Final = 10_000
+_MAX_BROKERS: Final = 1_000
+_MAX_STEPS: Final = 10_000
 _MAX_ADVANCE_MS: Final = 3_653 * _UNITS_MS["d"]
 LOOKS: Final[Mapping[str, tuple[str, ...]]] = {
     "holding": ("account", "asset"),
@@ -336,13 +336,13 @@ class _Reader:
             )
             members.append(MemberPlan(self.value(table, "name", str), roles, self.value(table, "register", str, "")))
         validators, brokers = self.value(data, "validators", int, 4), self.value(data, "brokers", int, 2)
-        if not 0 <= brokers <= _MOST_BROKERS:
-            self.wrong(f"a scenario may have at most {_MOST_BROKERS:,} brokers")
+        if not 0 <= brokers <= _MAX_BROKERS:
+            self.wrong(f"a scenario may have at most {_MAX_BROKERS:,} brokers")
         self.people = {*validator_names(validators), *DEPOSITORIES, BANK, *(member.name for member in members)}
         self.people |= {f"broker-{number + 1}" for number in range(brokers)}
         tables = self.value(data, "step", list)
-        if not 1 <= len(tables) <= _MOST_STEPS:
-            self.wrong(f"a scenario must have 1 to {_MOST_STEPS} steps")
+        if not 1 <= len(tables) <= _MAX_STEPS:
+            self.wrong(f"a scenario must have 1 to {_MAX_STEPS} steps")
         steps = []
         for number, table in enumerate(tables, start=1):
             self.where = f", step {number}"

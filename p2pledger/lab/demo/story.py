@@ -23,7 +23,7 @@ class Story:
 
     def _begin(self, chapter: str) -> None:
         self._chapter = chapter
-        self.view.say(f"\n{chapter}")
+        self.view.echo(f"\n{chapter}")
 
     def _did(self, title: str, outcome: Outcome, expected: Reason = Reason.OK) -> Outcome:
         failure = outcome.failure if isinstance(outcome, ProgramOutcome) else None
@@ -35,4 +35,4 @@ class Story:
         took_ms, self._last_s = (time.monotonic() - self._last_s) * 1_000, time.monotonic()
         ending = expected, f"{found}: {rule}" if rule else found, code, found == expected, rule, "", took_ms
         self.steps.append(StepReport(len(self.steps) + 1, title, self._chapter, *ending))
-        self.view.say(self.steps[-1].line)
+        self.view.echo(self.steps[-1].line)

@@ -34,7 +34,7 @@ async def played(
 ) -> AsyncIterator[PlayReport]:
     """Play the scenario, and yield its report while both clusters still run."""
     began_s = time.monotonic()
-    view.say(f"{_TITLE}\nstarting two networks of {validators} validators; each votes a link to the other")
+    view.echo(f"{_TITLE}\nstarting two networks of {validators} validators; each votes a link to the other")
     async with (
         linked_clusters(seed=seed, directory=directory, validators=validators, index=explorer or None) as pair,
         explored(pair.clusters[SECURITIES], view, is_wanted=explorer),
@@ -50,7 +50,7 @@ async def played(
             client = pair.ledgers[name].client
             agree, counted, height = await audited(cluster, client, view, await client.final_height())
             [audit], _, stored = await trio.to_thread.run_sync(audit_directory, cluster.directory, cluster.nodes[0])
-            view.say(f"{name}: {audit.height} blocks executed again from the genesis")
+            view.echo(f"{name}: {audit.height} blocks executed again from the genesis")
             all_agree &= agree
             findings += [f"{name}: {finding}" for finding in (*counted, *stored)]
         steps, seconds = tuple(story.steps), time.monotonic() - began_s
@@ -99,7 +99,7 @@ class _Story(Story):
 
     async def _agree(self, chapter: str, *legs: str) -> CrossTerms:
         self._begin(chapter)
-        self.view.say("\n".join(f"     {leg}" for leg in legs))
+        self.view.echo("\n".join(f"     {leg}" for leg in legs))
         return await self.linked.terms(*legs)
 
     async def _settle(self, chapter: str, *legs: str, issues: bool = False) -> None:

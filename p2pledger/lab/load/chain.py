@@ -23,7 +23,7 @@ UNREACHABLE: Final = (P2PLedgerError, OSError, trio.BrokenResourceError, trio.Cl
 """The errors of a request to a node that is down, or goes down meanwhile."""
 RESTING: Final = ("simplex", "poa")
 """Engines under which the chain stands still when nothing is left to do."""
-_ASK_AGAIN_S: Final = 0.2
+_QUERY_AGAIN_S: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ async def wait_agreement(cluster: Cluster, within_s: float, least_height: int = 
             agreed = len(set(standings.values())) == 1 and len(standings) == len(cluster.nodes)
             if agreed and not is_busy and min(each.height for each in standings.values()) >= least_height:
                 break
-            await trio.sleep(_ASK_AGAIN_S)
+            await trio.sleep(_QUERY_AGAIN_S)
     return standings
 
 

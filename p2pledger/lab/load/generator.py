@@ -8,7 +8,7 @@ sent later because something else was slow.
     sent       given to a node, outcome unknown
     committed  final, all operations executed
     rejected   final with a reason, or refused at the edge with one that no retry can cure
-    given_up   its client stopped waiting after ``patience_s``; if it turns out to be on the ledger, it is committed
+    given_up   its client stopped waiting after ``max_wait_s``; if it turns out to be on the ledger, it is committed
 
 A gateway is one client with a home node. It sends what is due in groups, because a message costs the same whatever it
 carries. *Busy* is not an outcome, nor is ``block_full``, which leaves the trade unexecuted. The gateway then slows down
@@ -48,7 +48,7 @@ from p2pledger.primitives.reasons import Reason
 
 _SLOT_S: Final = 0.005
 """Trades that fall due within this time share one message. None is sent before it is due."""
-_MOST_AT_ONCE: Final = 500
+_MAX_AT_ONCE: Final = 500
 """Most orders in one message."""
 _SIGNED_AHEAD: Final = 100_000
 """Orders that are signed before the window opens; further ones are signed as these are sent."""
@@ -249,7 +249,7 @@ class Generator:
         nodes: int,
         gateways: int,
         connect: Connect,
-        patience_s: float = 30.0,
+        max_wait_s: float = 30.0,
         slot_s: float = _SLOT_S,
         signed_ahead: int = _SIGNED_AHEAD,
         tries_again: bool = True,
@@ -265,7 +265,7 @@ class Generator:
         self._source, self._moments = orders, iter(moments)
         self._connect = connect
         self._nodes = nodes
-        self._patience_s = patience_s
+        self._max_wait_s = max_wait_s
         self.slot_s = slot_s
         self._signed_ahead, self._signed_ahead_s = signed_ahead, signed_ahead_s
         self._remembered_s = remembered_s
@@ -408,7 +408,7 @@ class Generator:
         oldest = forgotten = 0
         while True:
             await trio.sleep(0.25)
-            overdue_s, overdue = trio.current_time() - self.started_s - self._patience_s, []
+            overdue_s, overdue = trio.current_time() - self.started_s - self._max_wait_s, []
             while oldest < self.sent:
                 if (flight := self.flights.get(oldest)) is not None:
                     if flight.due_s >= overdue_s:
@@ -522,7 +522,7 @@ class Generator:
                 nursery.start_soon(self._submit, backlog, session, numbers, transactions)
 
         def send(numbers: Sequence[int]) -> None:
-            if backlog.numbers or len(numbers) > backlog.window.free_slots(_MOST_AT_ONCE):
+            if backlog.numbers or len(numbers) > backlog.window.free_slots(_MAX_AT_ONCE):
                 backlog.add(numbers)
             elif numbers:
                 submit(numbers)
@@ -550,8 +550,8 @@ class Generator:
         while True:
             await backlog.is_filled.wait()
             await backlog.window.wait()
-            room, numbers = backlog.window.free_slots(_MOST_AT_ONCE), list[int]()
-            oldest_s = trio.current_time() - self.started_s - _USEFUL_SHARE * self._patience_s
+            room, numbers = backlog.window.free_slots(_MAX_AT_ONCE), list[int]()
+            oldest_s = trio.current_time() - self.started_s - _USEFUL_SHARE * self._max_wait_s
             while backlog.numbers and len(numbers) < room:
                 if (flight := self.flights.get(heappop(backlog.numbers))) is None:
                     continue
@@ -616,8 +616,8 @@ class Generator:
     async def find_late(self, lookup: Callable[[Sequence[Order]], Awaitable[Sequence[Outcome | None]]]) -> None:
         """After the run, look up the orders that were given up. Those on the ledger count as committed, but late."""
         orders = [flight.order for flight in self.flights.values()]
-        for at in range(0, len(orders), _MOST_AT_ONCE):
-            for outcome in await lookup(orders[at : at + _MOST_AT_ONCE]):
+        for at in range(0, len(orders), _MAX_AT_ONCE):
+            for outcome in await lookup(orders[at : at + _MAX_AT_ONCE]):
                 if outcome is not None:
                     self.seen_final(outcome)
 

@@ -27,7 +27,7 @@ from p2pledger.primitives.market.trading import EnterTradingOrder, Side, book_id
 from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id, register_code
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import read_rate
 
 MIX: Final[Mapping[str, int]] = {

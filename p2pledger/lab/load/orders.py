@@ -10,7 +10,7 @@ from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer, delivery_versus_payment
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,8 +35,8 @@ class ClientSession:
                 return Outcomes(as_told.height, as_told.ids, as_told.codes)
             final = as_told
         else:
-            told = await anext(self._stream)
-            for news in told:
+            reported = await anext(self._stream)
+            for news in reported:
                 self._heard(news)
-            final = tuple(news.outcome for news in told if news.status is None)
+            final = tuple(news.outcome for news in reported if news.status is None)
         return [Outcome(outcome.id, outcome.height, outcome.code) for outcome in final]

@@ -29,7 +29,7 @@ from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.primitives.text.typed_text import normalise_characters
 
 _DECIMALS = 3
-_MOST_DECIMALS = 4
+_MAX_DECIMALS = 4
 _TEXTS = ("ISIN", "SecurityDesc", "Currency", "Date", "Time")
 _PRICES = ("MinPrice", "MaxPrice")
 _COUNTS = ("TradedVolume", "NumberOfTrades")
@@ -110,8 +110,8 @@ def _bar(cells: Mapping[str, str]) -> Bar:
     isin, currency = normalise_characters(isin).upper(), normalise_characters(currency).upper()
     fractions = [cells[column].partition(".")[2] for column in _PRICES]
     decimals = max(_DECIMALS, *map(len, fractions))
-    if decimals > _MOST_DECIMALS:
-        raise ValueError(f"a price has more than {_MOST_DECIMALS} decimals")
+    if decimals > _MAX_DECIMALS:
+        raise ValueError(f"a price has more than {_MAX_DECIMALS} decimals")
     lowest, highest = (
         int(cells[column].partition(".")[0] + fraction.ljust(decimals, "0"))
         for column, fraction in zip(_PRICES, fractions, strict=True)
@@ -129,7 +129,7 @@ def _bar(cells: Mapping[str, str]) -> Bar:
     return bar
 
 
-def expand(bar: Bar, dice: random.Random) -> list[tuple[int, int]]:
+def expand(bar: Bar, rng: random.Random) -> list[tuple[int, int]]:
     """Split a bar into trades, as (quantity, price per unit).
 
     Quantities are positive and add up to the bar's volume.
@@ -139,17 +139,17 @@ def expand(bar: Bar, dice: random.Random) -> list[tuple[int, int]]:
         return []
     if bar.volume < 4 * count:
         # Few units each: cut the volume at distinct places.
-        cuts = sorted(dice.sample(range(1, bar.volume), count - 1))
+        cuts = sorted(rng.sample(range(1, bar.volume), count - 1))
     else:
         # Cheaper, and as good, for long volumes: shares of random weights, each with one unit for certain.
-        weights = [dice.random() for _ in range(count)]
+        weights = [rng.random() for _ in range(count)]
         total, spare, running = sum(weights) or 1.0, bar.volume - count, 0.0
         cuts = []
         for i, weight in enumerate(weights[:-1]):
             running += weight
             cuts.append(i + 1 + min(spare, int(spare * running / total)))
     edges = [0, *cuts, bar.volume]
-    return [(edges[i + 1] - edges[i], dice.randint(bar.lowest, bar.highest)) for i in range(count)]
+    return [(edges[i + 1] - edges[i], rng.randint(bar.lowest, bar.highest)) for i in range(count)]
 
 
 def tape_source(
@@ -161,15 +161,15 @@ def tape_source(
     """
     bars, skipped = bars_of(folder, limit)
     decimals = max((bar.decimals for bar in bars), default=_DECIMALS)
-    dice = random.Random(f"p2pledger tape {seed}")
+    rng = random.Random(f"p2pledger tape {seed}")
     trades: list[Trade] = []
     names: dict[str, str] = {}
     volumes: Counter[str] = Counter()
     turnover: Counter[str] = Counter()
     for bar in bars:
         security, money = f"{bar.isin}@{register}", f"{bar.currency}@{money_register}"
-        for quantity, price in expand(bar.to_decimals(decimals), dice)[: limit - len(trades)]:
-            seller, buyer = dice.sample(brokers, 2)
+        for quantity, price in expand(bar.to_decimals(decimals), rng)[: limit - len(trades)]:
+            seller, buyer = rng.sample(brokers, 2)
             trades.append(Trade(len(trades), seller, buyer, security, security, quantity, money, quantity * price))
             names.setdefault(bar.isin, bar.name)
             volumes[security] += quantity

@@ -118,18 +118,18 @@ def generated_world(money_register: str, brokers: tuple[str, ...]) -> World:
 
 def generated_trades(world: World, seed: int, count: int) -> Iterator[Trade]:
     """Generate ``count`` trades. Equal seeds give equal trades. About one in twelve crosses between registers."""
-    dice = random.Random(f"p2pledger demo {seed}")
+    rng = random.Random(f"p2pledger demo {seed}")
     money = world.moneys[0][0]
     shares = [item for item in world.instruments if len(item.registers) == 1]
     bonds = [item for item in world.instruments if len(item.registers) == 2]
-    prices = {item.isin: dice.randint(500, 20_000) for item in world.instruments}
+    prices = {item.isin: rng.randint(500, 20_000) for item in world.instruments}
     for number in range(count):
-        seller, buyer = dice.sample(world.brokers, 2)
-        cast = dice.random()
-        item = dice.choice(shares if cast < 0.60 else bonds)
-        source = target = item.asset(dice.choice(item.registers))
+        seller, buyer = rng.sample(world.brokers, 2)
+        cast = rng.random()
+        item = rng.choice(shares if cast < 0.60 else bonds)
+        source = target = item.asset(rng.choice(item.registers))
         if cast >= 0.92:
-            source, target = (item.asset(register) for register in dice.sample(item.registers, 2))
-        price = prices[item.isin] = max(100, prices[item.isin] + dice.randint(-5, 5))
-        quantity = dice.randint(1, 50) * 100
+            source, target = (item.asset(register) for register in rng.sample(item.registers, 2))
+        price = prices[item.isin] = max(100, prices[item.isin] + rng.randint(-5, 5))
+        quantity = rng.randint(1, 50) * 100
         yield Trade(number, seller, buyer, source, target, quantity, money, quantity * price)

@@ -34,7 +34,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, opened_account_id
 from p2pledger.primitives.policies import MAX_POLICY_KEYS, Policy
 from p2pledger.primitives.reasons import Reason, reason_message
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 __all__ = ["Request", "Setup"]
 

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS
-from p2pledger.lab.sim.byzantine import FORGER, PRIVATE_CHAIN, TWINS, villains_of
-from p2pledger.lab.sim.byzantine.base import Villain
-from p2pledger.lab.sim.checkers import judge, judge_beyond
+from p2pledger.lab.sim.byzantine import FORGER, PRIVATE_CHAIN, TWINS, byzantine_kinds_of
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
+from p2pledger.lab.sim.checkers import validate, validate_beyond
 from p2pledger.lab.sim.checkers.agreement import check_agreement
 from p2pledger.lab.sim.checkers.alarm import ALARM, has_alarm
 from p2pledger.lab.sim.checkers.books import replay
@@ -51,7 +51,7 @@ class Attack:
 
 def behaviours_of(engine: str) -> tuple[str, ...]:
     """Return the behaviours that apply to an engine."""
-    return (*villains_of(engine), PRIVATE_CHAIN, *[FORGER] * (engine == "simplex"))
+    return (*byzantine_kinds_of(engine), PRIVATE_CHAIN, *[FORGER] * (engine == "simplex"))
 
 
 def attack(engine: str, behaviour: str, seeds: range, *, is_above: bool) -> Attack:
@@ -64,9 +64,9 @@ def attack(engine: str, behaviour: str, seeds: range, *, is_above: bool) -> Atta
     blocks = byzantine_blocks = 0
     for seed in seeds:
         run = Run(scenario_of(engine, behaviour, seed, validators, byzantine))
-        result, found = _judge(run, evidence := run.live(), is_above=is_above)
+        result, found = _validate(run, evidence := run.live(), is_above=is_above)
         final = {claim.block for claim in evidence.finals if claim.height} & evidence.blocks.keys()
-        keys = {run.world.machines[name].keypair.public_key for name, _ in run.scenario.villains}
+        keys = {run.world.machines[name].keypair.public_key for name, _ in run.scenario.byzantine_nodes}
         blocks += len(final)
         byzantine_blocks += sum(Block.decode(evidence.blocks[each]).header.proposer in keys for each in final)
         results[result] += 1
@@ -76,12 +76,12 @@ def attack(engine: str, behaviour: str, seeds: range, *, is_above: bool) -> Atta
     )
 
 
-def _judge(run: Run, evidence: Evidence, *, is_above: bool) -> tuple[str, list[Violation]]:
+def _validate(run: Run, evidence: Evidence, *, is_above: bool) -> tuple[str, list[Violation]]:
     if check_agreement(evidence):
-        return "forked", judge_beyond(evidence) if is_above else judge(evidence)
-    found = judge(evidence) + _lost(evidence)
+        return "forked", validate_beyond(evidence) if is_above else validate(evidence)
+    found = validate(evidence) + _lost(evidence)
     faults = [each for each in found if each.checker != "progress" and f": {ALARM}: " not in each.detail]
-    wrappers = [each for each in run.villains.values() if isinstance(each, Villain)]
+    wrappers = [each for each in run.byzantine_nodes.values() if isinstance(each, ByzantineNode)]
     if faults:
         result = "broken"
     elif found:
@@ -128,7 +128,7 @@ def scenario_of(engine: str, behaviour: str, seed: int, validators: int, byzanti
         jitter_us=500,
         skew_ms=(0,),
         sync_us=800,
-        villains=tuple((name, behaviour) for name in bad),
+        byzantine_nodes=tuple((name, behaviour) for name in bad),
         faults=(Fault("partition", begin_us, end_us, tuple(sorted(side)), 1),),
         orders=24,
         clients=2,

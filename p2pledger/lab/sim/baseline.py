@@ -54,7 +54,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id, register_code
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 BONDS: Final = ("CND100000017", "CND100000025", "CND100000033")
 REGISTERS: Final = ("CCDC", "CSDC")
@@ -84,7 +84,7 @@ _GATEWAYS: Final = 4
 _LATENCY_US: Final = 20_000
 _JITTER_US: Final = 10_000
 _SYNC_US: Final = 800
-_PATIENCE_US: Final = 60_000_000
+_TIMEOUT_US: Final = 60_000_000
 _VALID_HEIGHTS: Final = 1_000
 
 
@@ -411,7 +411,7 @@ class _LedgerRun:
         for sale in self._trades:
             self.world.at(1_000_000 * (sale.time_s - self._begin_s), partial(self._hand_in, sale))
         last_us = max(1_000_000 * (sale.time_s - self._begin_s) for sale in self._trades)
-        self.world.run_until(last_us + _PATIENCE_US)
+        self.world.run_until(last_us + _TIMEOUT_US)
 
     def _open_stage(self, stage: int) -> None:
         # Every gateway hands in something, so that each has its session before the first sale.

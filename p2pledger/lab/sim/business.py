@@ -42,7 +42,7 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
 )
 from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import PRICE_SCALE
 from p2pledger.primitives.text.rates import read_rate

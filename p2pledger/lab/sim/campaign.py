@@ -21,7 +21,7 @@ from typing import Any, Final, TypeAlias
 from p2pledger.lab.sim.evidence import Violation
 from p2pledger.lab.sim.run import run_seed
 
-_TELL_EVERY_S: Final = 0.5
+_REPORT_INTERVAL_S: Final = 0.5
 _COLLECT_EVERY: Final = 16
 
 _Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str, ...]]
@@ -133,7 +133,7 @@ def campaign(
         for worker in workers:
             give(worker)
         while any(worker.seed is not None for worker in workers):
-            for line in wait([worker.line for worker in workers if worker.seed is not None], _TELL_EVERY_S):
+            for line in wait([worker.line for worker in workers if worker.seed is not None], _REPORT_INTERVAL_S):
                 worker = next(worker for worker in workers if worker.line is line)
                 assert worker.seed is not None
                 report.done += 1
@@ -155,7 +155,7 @@ def campaign(
                     report.reached.update(reached)
                 give(worker)
             report.elapsed_s = time.monotonic() - began_s
-            if report.elapsed_s - told_s >= _TELL_EVERY_S:
+            if report.elapsed_s - told_s >= _REPORT_INTERVAL_S:
                 told_s = report.elapsed_s
                 moved(report.progress)
     except KeyboardInterrupt:

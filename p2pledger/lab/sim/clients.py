@@ -21,7 +21,7 @@ from p2pledger.primitives.chain.messages import Follow, Progress, Settled, Submi
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 
-_PATIENCE_US: Final = 2_500_000
+_TIMEOUT_US: Final = 2_500_000
 _KEPT: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
 _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
 
@@ -45,7 +45,7 @@ class Client:
     ended: Callable[[Order, int], None]
     follows: bool = False
     """Whether the client wants status updates before its orders are final."""
-    patience_us: int = _PATIENCE_US
+    patience_us: int = _TIMEOUT_US
     outcomes: dict[str, int] = field(default_factory=dict)
     """The number of finished orders by reason."""
     _at: int = 0
@@ -145,7 +145,7 @@ class Client:
                 for index in range(len(codes) // 4):
                     name, outcome = ids[32 * index : 32 * index + 32], codes[4 * index : 4 * index + 4]
                     code, operation = int.from_bytes(outcome[:2], "big"), int.from_bytes(outcome[2:], "big")
-                    self._hear(session, height, name, code, operation)
+                    self._receive(session, height, name, code, operation)
 
             case Progress(status, height, _, ids, codes):
                 node = self.node
@@ -171,7 +171,7 @@ class Client:
         if standing is not None:
             standing.where = where
 
-    def _hear(self, session: int, height: int, name: bytes, code: int, operation: int) -> None:
+    def _receive(self, session: int, height: int, name: bytes, code: int, operation: int) -> None:
         node = self.node
         if node.is_honest:
             self._seen_height = max(self._seen_height, height)

@@ -20,7 +20,7 @@ from typing import Final
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Holding, Table, asset_of
 from p2pledger.engine.network.peer import Peer
-from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.checkers import validate
 from p2pledger.lab.sim.evidence import Violation
 from p2pledger.lab.sim.market import BOND, BROKERS, CASH, Market, Order
 from p2pledger.lab.sim.random_streams import stream
@@ -45,7 +45,7 @@ Holdings = Mapping[tuple[str, str], int]
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class SimulatedTrade:
     """Delivery versus payment between two brokers. ``price`` is the money for all of it."""
 
     seller: str
@@ -69,13 +69,13 @@ class EngineRun:
     violations: tuple[Violation, ...]
 
 
-def trades(seed: int, number: int) -> Iterator[Trade]:
+def trades(seed: int, number: int) -> Iterator[SimulatedTrade]:
     """Generate ``number`` trades. Equal seeds give equal trades."""
     chance = stream(seed, "workload")
     brokers = [f"broker-{index}" for index in range(BROKERS)]
     for _ in range(number):
         seller, buyer = chance.sample(brokers, 2)
-        yield Trade(seller, buyer, 1 + chance.randrange(1_000), 1 + chance.randrange(1_000_000))
+        yield SimulatedTrade(seller, buyer, 1 + chance.randrange(1_000), 1 + chance.randrange(1_000_000))
 
 
 def recount(seed: int, number: int) -> Holdings:
@@ -137,7 +137,7 @@ def run_engine(engine: str, seed: int, number: int) -> EngineRun:
         jitter_us=_LATENCY_US // 4,
         skew_ms=(0,),
         sync_us=800,
-        villains=(),
+        byzantine_nodes=(),
         faults=(),
         orders=number,
         clients=BROKERS,
@@ -149,7 +149,7 @@ def run_engine(engine: str, seed: int, number: int) -> EngineRun:
     )
     run = Run(scenario, market=_Workload(seed, engine, number))
     evidence = run.live()
-    violations = tuple(judge(evidence))
+    violations = tuple(validate(evidence))
     names = {genesis_account_id(name): name for name in run.market.keys}
     peers = [machine.peer for machine in run.honest if isinstance(machine.peer, Peer)]
     roots = {securities_root(peer.final_version).hex() for peer in peers}

@@ -27,7 +27,7 @@ from p2pledger.primitives.faults import NO_FAULTS, Faults
 
 @dataclass(frozen=True, slots=True)
 class Plant:
-    """One injected fault. ``villain`` and ``occasion`` are the Byzantine node and the event that trigger it."""
+    """One injected fault. ``byzantine_kind`` and ``occasion`` are the Byzantine node and the event that trigger it."""
 
     name: str
     engines: tuple[str, ...]
@@ -35,7 +35,7 @@ class Plant:
     faults: Faults = NO_FAULTS
     smaller_quorum: bool = False
     sends_early: bool = False
-    villain: str = ""
+    byzantine_kind: str = ""
     occasion: str = ""
 
 
@@ -43,13 +43,15 @@ PLANTS: Final[Mapping[str, Plant]] = MappingProxyType(
     {
         plant.name: plant
         for plant in (
-            Plant("quorum-too-small", ("simplex",), smaller_quorum=True, villain="equivocator", occasion="split"),
+            Plant(
+                "quorum-too-small", ("simplex",), smaller_quorum=True, byzantine_kind="equivocator", occasion="split"
+            ),
             Plant("send-before-persist", ("simplex", "dpos", "poa"), sends_early=True, occasion="blackout"),
             Plant(
                 "accept-equivocation",
                 ("simplex",),
                 Faults(accept_equivocation=True),
-                villain="equivocator",
+                byzantine_kind="equivocator",
             ),
             Plant("keep-coin-age", ("pos",), Faults(keep_coin_age=True)),
             Plant("forget-undo", ("pow", "pos", "dpos", "poa"), Faults(forget_undo=True), occasion="split"),
@@ -57,7 +59,7 @@ PLANTS: Final[Mapping[str, Plant]] = MappingProxyType(
                 "double-counted-signer",
                 ("simplex",),
                 Faults(double_counted_signer=True),
-                villain="impersonator",
+                byzantine_kind="impersonator",
             ),
         )
     }

@@ -204,12 +204,12 @@ class Machine:
     _noted_height: int = 0
     _roots: dict[int, bytes] = field(default_factory=dict)
     _votes_sent: set[bytes] = field(default_factory=set)
-    _told: set[int] = field(default_factory=set)
+    _reported: set[int] = field(default_factory=set)
     """The sessions that the running peer has been told about."""
     _timer_ms: int | None = None
     """The time at which the timer fires, by the machine's own clock."""
     _clock_error_ms: int = 0
-    _told_error_ms: int = 0
+    _reported_error_ms: int = 0
     """The error of the Unix clock at the peer's last reading of it, in milliseconds."""
     job_delay_us: int = 0
     """The time added to every job, so that the machine lags behind."""
@@ -239,7 +239,7 @@ class Machine:
         """Set the clock forward. A pending timer keeps its clock time, and so fires sooner."""
         self.skew_ms += by_ms
         if self.is_up:
-            self._obey(SetTimer(self._timer_ms))
+            self._apply_effects(SetTimer(self._timer_ms))
 
     def set_clock_error(self, error_ms: int) -> None:
         """Put the machine's Unix time ``error_ms`` ahead of its steady clock. Simplex only."""
@@ -271,7 +271,7 @@ class Machine:
         self._begin()
 
     def _begin(self) -> None:
-        self._told_error_ms = 0
+        self._reported_error_ms = 0
         if self._clock_error_ms:
             self._step(ClockSet(self._clock_error_ms), more=True)
         self._step(Started())
@@ -319,7 +319,7 @@ class Machine:
         self._seen_height = -1
         self._inbox.clear()
         self._is_gathering = self._is_doomed = False
-        self._told.clear()
+        self._reported.clear()
         self._gate.clear()
         self._needed = self._synced = self._lazy_group = 0
         self._group = 1
@@ -362,15 +362,15 @@ class Machine:
 
     def session_opened(self, session: int, identity: Identity) -> None:
         if session in self.connections:
-            self._told.add(session)
+            self._reported.add(session)
             self._happen(SessionOpened(session, identity))
 
     def frame_arrived(self, session: int, payload: bytes) -> None:
         self._happen(Received(session, payload))
 
     def session_closed(self, session: int) -> None:
-        if session in self._told:
-            self._told.discard(session)
+        if session in self._reported:
+            self._reported.discard(session)
             self._happen(SessionClosed(session))
 
     def _happen(self, event: Event) -> None:
@@ -405,7 +405,7 @@ class Machine:
             case SessionClosed(session):
                 world.trace.record(world.now_us, self.name, "closed", session)
             case ClockSet(offset_ms):
-                self._told_error_ms = offset_ms
+                self._reported_error_ms = offset_ms
                 world.trace.record(world.now_us, self.name, "clock", offset_ms)
             case Computed(job, _):
                 world.trace.record(world.now_us, self.name, "computed", job)
@@ -424,7 +424,7 @@ class Machine:
             if in_turn and isinstance(effect, Compute) and effect.cost_us < INLINE_US and effect.hashes is None:
                 self._compute_inline(effect)
             else:
-                self._obey(effect)
+                self._apply_effects(effect)
             if self.peer is not peer:
                 return
         if not in_turn:
@@ -455,7 +455,7 @@ class Machine:
 
     # Effects
 
-    def _obey(self, effect: Effect) -> None:
+    def _apply_effects(self, effect: Effect) -> None:
         world = self.world
         match effect:
             case Send(overtakes=True):
@@ -661,7 +661,7 @@ class Machine:
             elif isinstance(record, CertificateRecord):
                 evidence.certificates.setdefault(record.data, self.name)
             elif isinstance(record, VoteRecord) and record.kind == VoteKind.NOTARISE:
-                limit_ms = self.now_ms + self._told_error_ms + self.world.genesis.parameters.max_drift_ms
+                limit_ms = self.now_ms + self._reported_error_ms + self.world.genesis.parameters.max_drift_ms
                 evidence.readings.append(
                     ClockReading(self.world.now_us, self.name, record.block, self.now_ms, limit_ms)
                 )

@@ -39,7 +39,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import account_of_key, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 BROKERS: Final = 4
 DIFFICULTY: Final = 256
@@ -47,7 +47,7 @@ DIFFICULTY: Final = 256
 _MONEY: Final = 1_000_000_000
 _STAKE: Final = 1_000_000
 _STAKES_OF_ONE: Final = 4
-_MOST_FEE: Final = 10_000
+_MAX_FEE: Final = 10_000
 _EPOCH_BLOCKS: Final = 40
 _DUE_PER_BLOCK: Final = (2, 1_024, 1_024)
 """The choices for a block's budget of scheduled tasks. With the small one, tasks often wait in a backlog."""
@@ -181,7 +181,7 @@ class Market:
             self._chance.randbytes(16),
             self._accounts[payer],
             tuple(operations),
-            _MOST_FEE if self._profile == "public" else 0,
+            _MAX_FEE if self._profile == "public" else 0,
         )
         data = transaction.sign(self.keys[name] for name in signers)
         order = Order(data, transaction.id, until, stage, kind)

@@ -59,7 +59,7 @@ _FILE_SETTINGS: Final[tuple[tuple[ModuleType, str, tuple[int, ...]], ...]] = (
 """The same for the batch files, which a simulated load would otherwise never need."""
 _SCRUB_US: Final = 150_000_000
 """Time for the last scrub pass to begin, and for a failed repair to be tried again."""
-_LOOK_S: Final = 30.0
+_POLL_S: Final = 30.0
 """The seconds between a scrubber's checks for damage reports from other processes.
 
 It is long, because the simulation has no such reports and idle hours must be cheap.
@@ -126,7 +126,7 @@ class RealStorage:
             early_passes = stack.enter_context(ExitStack())
             early_passes.enter_context(runtime.replaced(scrubbing, "_BETWEEN_PASSES_S", self._healed_us / 1e6))
             self._world.at(self._healed_us + _START_US, early_passes.close)
-            stack.enter_context(runtime.replaced(scrubbing, "_POLL_INTERVAL_S", _LOOK_S))
+            stack.enter_context(runtime.replaced(scrubbing, "_POLL_INTERVAL_S", _POLL_S))
             for machine in machines:
                 stack.callback(machine.volume.close)
                 stack.callback(machine.stop)
@@ -162,7 +162,7 @@ class RealStorage:
             case "full disk":
                 volume.is_full, volume.has_no_room_for_snapshots = not fault.amount, True
             case "lying disk":
-                volume.lies, machine.is_honest, world.evidence.has_villains = True, False, True
+                volume.lies, machine.is_honest, world.evidence.has_byzantine_nodes = True, False, True
                 world.evidence.honest.pop(machine.keypair.public_key, None)  # The same disk may lie twice.
             case "damaged row" | "damaged snapshot" | "damaged state" | "damaged page" | "damaged vote":
                 what = fault.kind.removeprefix("damaged ")

@@ -29,7 +29,7 @@ from p2pledger.lab.sim.application import ApplicationMarket, WakeUps, check_appl
 from p2pledger.lab.sim.business import Plan
 from p2pledger.lab.sim.byzantine import TWINS, disguise
 from p2pledger.lab.sim.byzantine.forgers import RetiredVoter
-from p2pledger.lab.sim.checkers import judge, judge_beyond
+from p2pledger.lab.sim.checkers import validate, validate_beyond
 from p2pledger.lab.sim.clients import Client
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.evidence import Evidence, StateRows, Violation
@@ -48,7 +48,7 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30
@@ -59,11 +59,11 @@ _GRACE_AFTER_ATTACK_S: Final = 1_200
 """A node asks for withheld data at doubling intervals. This lies between the rounds at 1,024 and 2,048 s."""
 CONSENSUS_PATHS: Final = ("early_proposal", "withdrawn_proposal", "own_pass", "followed_pass", "passed_view")
 """The counters of ``Simplex`` that a run reports."""
-_MOST_EVENTS: Final = 400_000
+_MAX_EVENTS: Final = 400_000
 _TABLES: Final = max(Table) + 1
 _ALL_ROWS: Final = 1_000_000
 _MEMPOOL_BYTES: Final = 16 * 1024 * 1024
-_MOST_OPEN_BATCHES: Final = 1_000
+_MAX_OPEN_BATCHES: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +126,7 @@ class Run:
         self.genesis = self.market.genesis
         self._chance = stream(seed, "run")
         self.world = World(seed, self.genesis, self._weather(), build=self._build, trace=Trace(transcript))
-        self._behaviours = dict(scenario.villains)
+        self._behaviours = dict(scenario.byzantine_nodes)
         places = [(name, name) for name in self.market.node_names]
         places += [(twin_of(name), name) for name in self.market.node_names if self._behaviours.get(name) == TWINS]
         self._successors = {predecessor_of(name): name for name in scenario.replaced}
@@ -159,7 +159,7 @@ class Run:
         gone = {name for fault in scenario.faults if fault.kind in ("leave", "lying disk") for name in fault.places}
         self.honest = [machine for machine in self.machines if machine.is_honest and machine.name not in gone]
         """The honest machines that are still present at the end."""
-        self.evidence.has_villains = bool(self._behaviours)
+        self.evidence.has_byzantine_nodes = bool(self._behaviours)
         self.evidence.honest = {item.keypair.public_key: item.name for item in self.machines if item.is_honest}
         self.clients: list[Client] = []
         for index in range(scenario.clients):
@@ -172,7 +172,7 @@ class Run:
             if not scenario.assumption.is_final_at_once:
                 client.patience_us = 2_000 * scenario.interval_ms * scenario.depth
             self.clients.append(client)
-        self.villains: dict[str, PeerLike] = {}
+        self.byzantine_nodes: dict[str, PeerLike] = {}
         """The running Byzantine peers, by name."""
         self._opening = self.market.openings()
         self._to_open: Counter[int] = Counter(order.stage for order in self._opening)
@@ -196,7 +196,7 @@ class Run:
             kind = chance.choice(DISTRIBUTIONS) if scenario.distribution == "mixed" else scenario.distribution
             delays[pair] = Delay(kind, mean_us, scenario.jitter_us)
         rates = {pair: chance.choice(scenario.bytes_per_ms) for pair in pairs}
-        bridges = frozenset(name for name, kind in scenario.villains if kind == "equivocator")
+        bridges = frozenset(name for name, kind in scenario.byzantine_nodes if kind == "equivocator")
         weather = Weather(stream(scenario.seed, "weather"), delays, rates=rates, bridges=bridges)
         if self._topology is not None:
             weather.topology = self._topology
@@ -227,7 +227,7 @@ class Run:
             successor = self.market.node_keys[self._successors[name]].public_key
             return RetiredVoter(peer, self.genesis, keypair, chance, successor, self.evidence.reached)
         disguised = disguise(kind, peer, self.genesis, keypair, chance)
-        self.villains[name] = disguised
+        self.byzantine_nodes[name] = disguised
         return disguised
 
     def _draw_inline_us(self, name: str) -> int:
@@ -420,7 +420,7 @@ class Run:
             if machine.name not in self._late:
                 machine.start()
         world.connect_all()
-        for name, kind in scenario.villains:
+        for name, kind in scenario.byzantine_nodes:
             if kind == "impersonator":
                 for target, victim in let_in(self.genesis.hash, self.market.node_keys, name):
                     evidence.breaches.append(("admission", target, f"took {name} for {victim}"))
@@ -434,7 +434,7 @@ class Run:
         while is_alive and self._is_in_doubt() and world.now_us < deadline_us + _VERDICT_S * 1_000_000:
             is_alive = self._advance_to(world.now_us + _SLICE_US)
         if not is_alive:
-            evidence.breaches.append(("livelock", "world", f"more than {_MOST_EVENTS} events before the work was done"))
+            evidence.breaches.append(("livelock", "world", f"more than {_MAX_EVENTS} events before the work was done"))
         if self._to_open[0] > 0 or self._to_open[1] > 0:
             evidence.breaches.append(("progress", "world", "the assets were never issued"))
         may_idle = self._may_idle()
@@ -494,10 +494,10 @@ class Run:
         """Simulate up to a time, checking the queue bounds on the way. Return False if the events never end."""
         while self.world.now_us < time_us:
             if time_us - self.world.now_us > 100 * _SLICE_US:
-                return self.world.run_until(time_us, most_events=_MOST_EVENTS)
-            if not self.world.run_until(min(time_us, self.world.now_us + _SLICE_US), most_events=_MOST_EVENTS):
+                return self.world.run_until(time_us, most_events=_MAX_EVENTS)
+            if not self.world.run_until(min(time_us, self.world.now_us + _SLICE_US), most_events=_MAX_EVENTS):
                 return False
-            self._look_at_bounds()
+            self._check_bounds()
             self._record_skipped_leaders()
             self._record_consensus_paths()
         return True
@@ -550,12 +550,12 @@ class Run:
                 for name in (+machine.peer.node.simplex.counters).keys() & CONSENSUS_PATHS:
                     self.evidence.reached[f"consensus: {name}"] = 1
 
-    def _look_at_bounds(self) -> None:
+    def _check_bounds(self) -> None:
         for machine in self.honest:
             if isinstance(machine.peer, Peer):
                 status = machine.peer.status()
                 self.evidence.queue_peak(f"mempool of {machine.name}", status.mempool_bytes, _MEMPOOL_BYTES)
-                self.evidence.queue_peak(f"open batches of {machine.name}", status.held_batches, _MOST_OPEN_BATCHES)
+                self.evidence.queue_peak(f"open batches of {machine.name}", status.held_batches, _MAX_OPEN_BATCHES)
 
     def _take_states(self) -> None:
         for machine in self.honest:
@@ -607,7 +607,7 @@ def run_scenario(
         orders.update(client.outcomes)
     return Outcome(
         scenario.seed,
-        tuple(judge_beyond(evidence) if scenario.beyond else judge(evidence)),
+        tuple(validate_beyond(evidence) if scenario.beyond else validate(evidence)),
         run.world.trace.hash,
         run.world.trace.events,
         run.world.frames,

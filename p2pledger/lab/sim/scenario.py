@@ -17,7 +17,7 @@ from typing import Final
 
 from p2pledger.engine.network.routes import Routing
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS, Assumption
-from p2pledger.lab.sim.byzantine import SABOTEUR, TWINS, villains_of
+from p2pledger.lab.sim.byzantine import SABOTEUR, TWINS, byzantine_kinds_of
 from p2pledger.lab.sim.injected_faults import PLANTS, Plant
 from p2pledger.lab.sim.links import DISTRIBUTIONS
 from p2pledger.lab.sim.random_streams import stream
@@ -110,7 +110,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """The plan of one world. ``villains`` lists its Byzantine nodes as (name, kind)."""
+    """The plan of one world. ``byzantine_nodes`` lists its Byzantine nodes as (name, kind)."""
 
     seed: int
     duration_us: int
@@ -119,7 +119,7 @@ class Scenario:
     jitter_us: int
     skew_ms: tuple[int, ...]
     sync_us: int
-    villains: tuple[tuple[str, str], ...]
+    byzantine_nodes: tuple[tuple[str, str], ...]
     faults: tuple[Fault, ...]
     orders: int
     clients: int
@@ -174,7 +174,7 @@ class Scenario:
     def faulty(self) -> frozenset[str]:
         """The names of the faulty validators: the Byzantine ones, and those that a fault stops from voting for good."""
         lost = (name for fault in self.faults if fault.kind in LOSES_SEAT for name in fault.places)
-        return frozenset((*(name for name, _ in self.villains), *lost))
+        return frozenset((*(name for name, _ in self.byzantine_nodes), *lost))
 
     def routing_of(self, name: str) -> str:
         """Return where a node sends its votes."""
@@ -191,13 +191,13 @@ class Scenario:
     @property
     def names(self) -> tuple[str, ...]:
         """The names of all nodes, including twins and old keys."""
-        twins = tuple(twin_of(name) for name, kind in self.villains if kind == TWINS)
+        twins = tuple(twin_of(name) for name, kind in self.byzantine_nodes if kind == TWINS)
         return (*(f"node-{index}" for index in range(self.validators)), *twins, *map(predecessor_of, self.replaced))
 
     def with_degradations(self) -> Scenario:
         """Add one or two half-working validators, for long enough that they are skipped. Simplex only."""
         chance, names = stream(self.seed, "degradations"), self.names[: self.validators]
-        honest = [name for name in names if name not in dict(self.villains)]
+        honest = [name for name in names if name not in dict(self.byzantine_nodes)]
         if len(honest) < 2:
             return self
         longer = replace(self, duration_us=max(self.duration_us, _DEGRADED_US))
@@ -217,18 +217,20 @@ class Scenario:
         """
         chance = stream(self.seed, "distance")
         remote = Fault("slow line", 0, self.healed_us, (chance.choice(self.names[: self.validators]),), _REMOTE_LINE_US)
-        villains = [(name, kind if kind == TWINS else chance.choice((kind, SABOTEUR))) for name, kind in self.villains]
+        byzantine_nodes = [
+            (name, kind if kind == TWINS else chance.choice((kind, SABOTEUR))) for name, kind in self.byzantine_nodes
+        ]
         busy = {name for fault in self.faults if len(fault.places) == 1 for name in fault.places} | self.faulty
         free = [name for name in self.names[: self.validators] if name not in busy]
         has_room = len(self.faulty) < self.assumption.adversaries(self.validators) and not self.real_storage
         if free and has_room and chance.randrange(3):
-            villains.append((chance.choice(free), SABOTEUR))
+            byzantine_nodes.append((chance.choice(free), SABOTEUR))
         return replace(
             self,
             latency_us=_DISTANT_LATENCY_US,
             jitter_us=chance.choice((0, _DISTANT_LATENCY_US // 4, _DISTANT_LATENCY_US)),
             faults=(remote, *self.faults),
-            villains=tuple(villains),
+            byzantine_nodes=tuple(byzantine_nodes),
             routing=("all-to-all",) if chance.randrange(5) else self.routing,
             orders=_DISTANT_ORDERS_PER_S * self.duration_us // 1_000_000,
             profile="consortium",  # Leaders that earn fees pass no turns.
@@ -268,7 +270,7 @@ class Scenario:
         chance = stream(seed, "scenario") if engine == "simplex" else stream(seed, "scenario", engine)
         assumption = ASSUMPTIONS[engine]
         planted = PLANTS[plant] if plant else None
-        needs_byzantine = beyond or (planted is not None and planted.villain)
+        needs_byzantine = beyond or (planted is not None and planted.byzantine_kind)
         duration_us = seconds * 1_000_000
         validators = 4 if needs_byzantine else chance.choice(_SIZES)
         names = [f"node-{index}" for index in range(validators)]
@@ -283,7 +285,7 @@ class Scenario:
             jitter_us=chance.choice((0, latency_us // 4, latency_us)),
             skew_ms=tuple(_skew(assumption, chance) for _ in names),
             sync_us=chance.choice((300, 800, 800, 4_000, 20_000)),
-            villains=byzantine,
+            byzantine_nodes=byzantine,
             faults=(),
             orders=(4 if engine != "simplex" else seconds) * chance.choice((2, 4, 8)),
             clients=2 if beyond or planted is not None else 1 + chance.randrange(3),
@@ -384,10 +386,10 @@ def _byzantine_nodes(
         bad = chance.sample(names, faulty + 1)
         return tuple((name, chance.choice(("equivocator", TWINS))) for name in sorted(bad)), 0
     bad = chance.sample(names, chance.randrange(faulty + 1) if chance.randrange(4) else faulty)
-    if plant is not None and plant.villain:
+    if plant is not None and plant.byzantine_kind:
         bad = bad or chance.sample(names, 1)
-        return tuple((name, plant.villain) for name in sorted(bad)), 0
-    kinds = villains_of(assumption.engine)
+        return tuple((name, plant.byzantine_kind) for name in sorted(bad)), 0
+    kinds = byzantine_kinds_of(assumption.engine)
     return tuple((name, chance.choice(kinds)) for name in sorted(bad)), faulty - len(bad)
 
 
@@ -398,9 +400,9 @@ def _faults(scenario: Scenario, spare: int, chance: random.Random) -> list[Fault
     names = list(scenario.names)
     everybody = names + [f"client-{index}" for index in range(scenario.clients)]
     nodes = names[: scenario.validators]
-    bad = {name for name, _ in scenario.villains}
+    bad = {name for name, _ in scenario.byzantine_nodes}
     honest = [name for name in nodes if name not in bad]
-    twins = [name for name, kind in scenario.villains if kind == TWINS]
+    twins = [name for name, kind in scenario.byzantine_nodes if kind == TWINS]
     faults: list[Fault] = []
     count = chance.randrange(6) if chance.randrange(5) else 0
     for index in range(count + len(twins)):
@@ -459,7 +461,7 @@ def _storage_faults(scenario: Scenario, others: list[Fault], *, is_planted: bool
         hint = "Use --engine simplex, without --plant and --beyond"
         raise InvalidInput("real storage does not run in this kind of simulation", hint=hint, code="usage")
     faulty = replace(scenario, faults=tuple(others)).faulty
-    honest = [name for name in scenario.names[: scenario.validators] if name not in dict(scenario.villains)]
+    honest = [name for name in scenario.names[: scenario.validators] if name not in dict(scenario.byzantine_nodes)]
     spare = scenario.assumption.adversaries(scenario.validators) - len(faulty)
     drawn = draw_storage_faults(honest, spare, scenario.healed_us, stream(scenario.seed, "storage faults"))
     return [Fault(*values) for values in drawn]
@@ -469,12 +471,12 @@ def _occasions(scenario: Scenario, occasion: str, chance: random.Random) -> list
     """Return the faults that trigger an injected bug, or let an oversized adversary attack."""
     healed_us = scenario.healed_us
     if occasion == "split":
-        bad = {name for name, _ in scenario.villains}
+        bad = {name for name, _ in scenario.byzantine_nodes}
         honest = [name for name in scenario.names if name not in bad and not name.endswith("-twin")]
         side = set(chance.sample(honest, max(1, len(honest) // 2)))
         # On both sides there is work to do.
         side |= {f"client-{index}" for index in range(1, scenario.clients, 2)}
-        side |= {twin_of(name) for name, kind in scenario.villains if kind == TWINS}
+        side |= {twin_of(name) for name, kind in scenario.byzantine_nodes if kind == TWINS}
         longest_ms = scenario.assumption.longest_partition_ms(scenario.interval_ms, scenario.depth)
         if scenario.beyond:
             longest_ms = None

@@ -52,7 +52,7 @@ _FOUNDING_US: Final = 1_000
 _TRANSFER_US: Final = 200_000
 _RESTART_US: Final = 300_000
 _CAUGHT_UP_US: Final = 1_000_000
-_PATIENCE_US: Final = 60_000_000
+_TIMEOUT_US: Final = 60_000_000
 _SYNCS_OF_A_START: Final = 12
 _NOTES: Final = (("was interrupted", "interrupted write rolled back"), ("is rebuilt from", "chain.db rebuilt"))
 _ONLY_AFTER_DAMAGE: Final = (
@@ -281,13 +281,13 @@ class StoredMachine(Machine):
         A node's warning asks for this restart when ``chain.db`` is older than its pruned votes.
         """
 
-        def look(node: OpenNode) -> None:
+        def poll(node: OpenNode) -> None:
             if node.store.is_below_pruned_votes():
-                self._later(_CAUGHT_UP_US, look)
+                self._later(_CAUGHT_UP_US, poll)
             else:
                 self._restart(node)
 
-        self._later(_CAUGHT_UP_US, look)
+        self._later(_CAUGHT_UP_US, poll)
 
     def _restart(self, node: OpenNode) -> None:
         self.stop()
@@ -409,7 +409,7 @@ class StoredMachine(Machine):
 
     # The driver's part
 
-    def _obey(self, effect: Effect) -> None:
+    def _apply_effects(self, effect: Effect) -> None:
         node = self.node
         assert node is not None
         match effect:
@@ -423,13 +423,13 @@ class StoredMachine(Machine):
             case Log(level, event, fields):
                 node.journal.write(level, event, fields)
                 return
-        Machine._obey(self, effect)
+        Machine._apply_effects(self, effect)
 
     def _heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
         if self.volume.is_frozen or event in ("starting", "ended"):
             return
         fields = tuple((name, self._anonymous(value)) for name, value in fields)
-        Machine._obey(self, Log(level, event, fields))
+        Machine._apply_effects(self, Log(level, event, fields))
         sentence = str(dict(fields).get("sentence"))
         kind = dict(fields).get("kind")
         if event == "state_loaded":
@@ -442,7 +442,7 @@ class StoredMachine(Machine):
         if event == "block_withheld":  # The operator stops the node, and follows the same advice.
             self._later(_RESTART_US, lambda _: self._fail(NodeStopped(sentence, code="blocks_pruned")))
         if event == "repair_waiting" and NO_SNAPSHOT_HINT in sentence:
-            self.world.after(_PATIENCE_US, partial(self._give_up_chain, self.incarnation))
+            self.world.after(_TIMEOUT_US, partial(self._give_up_chain, self.incarnation))
         if event in _ONLY_AFTER_DAMAGE and self.is_honest and not self.damaged:
             self.world.evidence.breaches.append(("storage", self.name, f"{event}: {sentence}"))
 

@@ -376,13 +376,13 @@ class TimedValidator:
                 if isinstance(event, Received):
                     sessions.add(event.session)
                     read_bytes += len(event.payload)
-                self._obey(self.peer.step(event, now_ms, more=True))
+                self._apply_effects(self.peer.step(event, now_ms, more=True))
                 used_ns = meter_ns() - began_ns
-            self._obey(self.peer.poll(now_ms))
+            self._apply_effects(self.peer.poll(now_ms))
             used_ns = meter_ns() - began_ns
         return (used_ns + read_bytes * network.costs.socket_byte_ns) / 1_000 + len(sessions) * network.costs.socket_us
 
-    def _obey(self, effects: Sequence[Effect]) -> None:
+    def _apply_effects(self, effects: Sequence[Effect]) -> None:
         network = self._network
         for effect in effects:
             match effect:

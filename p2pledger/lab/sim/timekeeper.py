@@ -21,7 +21,7 @@ from p2pledger.market.features.settlement.fails.outages import without_routine_w
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 POLL_US: Final = 10_000
 _RESTART_US: Final = 100_000

@@ -139,7 +139,7 @@ class _Mesh:
     def run(self, views: int) -> None:
         """Run until every engine has passed ``views`` views."""
         for seat in self.seats:
-            self._obey(seat, seat.engine.start(self.now_ms))
+            self._apply_effects(seat, seat.engine.start(self.now_ms))
             self._step(seat, WorkChanged(True))
         behind = {seat.keypair.public_key for seat in self.seats}
         while self._heap and behind:
@@ -163,9 +163,9 @@ class _Mesh:
             event = ProposalArrived(data[:0], Proposal(Block.decode(data[size:]), Vote.decode(data[:size])))
         effects = seat.engine.step(event, self.now_ms)
         seat.cpu_ns += process_time_ns() - begun_ns
-        self._obey(seat, effects)
+        self._apply_effects(seat, effects)
 
-    def _obey(self, seat: _Seat, effects: Sequence[Effect]) -> None:
+    def _apply_effects(self, seat: _Seat, effects: Sequence[Effect]) -> None:
         for effect in effects:
             match effect:
                 case Broadcast(message):

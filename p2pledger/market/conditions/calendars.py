@@ -32,11 +32,11 @@ from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CashTolerance, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET, day_text
 
 _DAY_MINUTES: Final = 1_440
-_MOST_MOVED_BYTES: Final = 1_000
+_MAX_MOVED_BYTES: Final = 1_000
 _FIRST_WEEKDAY: Final = 3
 """Weekday of 1970-01-01, a Thursday; Monday is 0."""
 _WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
@@ -140,7 +140,7 @@ class CalendarRow(TableRow):
         for closed in self.closed_days:
             if day <= closed.day < following:
                 longer = f"{before}; {closed.title}" if before else closed.title
-                before = longer if len(longer.encode()) <= _MOST_MOVED_BYTES else before
+                before = longer if len(longer.encode()) <= _MAX_MOVED_BYTES else before
         return following, before
 
     def next_open(self, day: int, time_ms: int) -> str:

@@ -408,7 +408,7 @@ class AuthorisedGuard:
     refuses     above_authorised
     """
 
-    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
+    def validate(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION or movement.operation in _CERTIFIED_BY_RULE:
             return
         require_authorised(books, block, movement.asset, movement.amount)

@@ -97,7 +97,7 @@ def rule_name(asset: bytes, condition: str = "") -> str:
     return f"holder rule of {asset_text(asset)}{f': {condition}' if condition else ''}"
 
 
-def judge(books: Books, block: BlockContext, asset: bytes, party: bytes) -> None:
+def validate(books: Books, block: BlockContext, asset: bytes, party: bytes) -> None:
     """Refuse with ``ineligible``, naming the condition, unless a party or ownerless account may acquire an asset.
 
     A rule that refuses a topic also excludes accounts without a party. The asset's issuer is always eligible.

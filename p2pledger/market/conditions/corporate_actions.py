@@ -44,7 +44,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 

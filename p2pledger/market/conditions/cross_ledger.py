@@ -19,7 +19,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.cross_ledger import CrossLeg, PartDigest, TradeVote
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 

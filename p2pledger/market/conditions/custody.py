@@ -40,7 +40,7 @@ from p2pledger.primitives.schema.properties import Role
 LOOK_THROUGH: Final = "only those entitled look through an account"
 """The rule name in the refusal that a party gets if it may not see the holders behind an account."""
 SUPERVISORS: Final = "regulators and auditors see every account"
-_MOST_TIERS: Final = 3
+_MAX_TIERS: Final = 3
 """The limit on accounts in a custody chain, including the account itself."""
 
 
@@ -119,7 +119,7 @@ def chain_of(books: Books, account: bytes) -> tuple[tuple[bytes, Owner], ...]:
     """Return (account, ``Owner``) pairs from an account to the top of its custody chain; empty if unregistered."""
     chain: list[tuple[bytes, Owner]] = []
     row = books.row(Owner, account)
-    while row is not None and len(chain) < _MOST_TIERS:
+    while row is not None and len(chain) < _MAX_TIERS:
         chain.append((account, row))
         account = row.upper
         row = books.row(Owner, account)

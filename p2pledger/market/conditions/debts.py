@@ -30,7 +30,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 DOMAIN: Final = 132
 """The domain separator for the identifiers of debts.
@@ -133,13 +133,13 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
             books.put(Payable, key, replace(row, reserved=units))
 
 
-def reserve_returned(books: Books, block: BlockContext, told: Iterable[object]) -> None:
+def reserve_returned(books: Books, block: BlockContext, reported: Iterable[object]) -> None:
     """Reserve for a debtor's debts the units that an operation or task has freed in its account and left unused.
 
-    Call this when the operation or task ends. ``told`` has its movements.
+    Call this when the operation or task ends. ``reported`` has its movements.
     """
     if block.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
-        for item in told:
+        for item in reported:
             if isinstance(item, Movement) and item.target and item.target == item.source:
                 reserve(books, item.target, item.asset)
 

@@ -93,8 +93,8 @@ class _Spots:
     Locks and encumbrances are read only when an order needs more than the free units, which is rare.
     """
 
-    def __init__(self, books: Books, asset: bytes, limit: int | None, asked: tuple[bytes, Spot] | None) -> None:
-        self._books, self._asset, self._limit, self._asked = books, asset, limit, asked
+    def __init__(self, books: Books, asset: bytes, limit: int | None, requested: tuple[bytes, Spot] | None) -> None:
+        self._books, self._asset, self._limit, self._asked = books, asset, limit, requested
         self._read: dict[bytes, dict[Bucket, list[tuple[Spot, int]]]] = {}
         self.unread: dict[bytes, dict[Spot, int]] = {}
         """For each account, the encumbered units beyond the read limit, grouped in placeholder spots."""
@@ -148,10 +148,10 @@ def holds_on(books: Books, block: BlockContext, asset: bytes, account: bytes, on
 
     ``only`` limits the answer to one spot. Without it every spot may be read, so that is for views, not for rules.
     """
-    asked = None if only is None else (account, only)
+    requested = None if only is None else (account, only)
     is_unlimited = only is None and _has_only_full_freezes(books, block, asset, account)
-    spots = _Spots(books, asset, None if is_unlimited else _spot_limit(block), asked)
-    return [held for each, held in _serve(books, block, asset, [account], spots, asked) if each == account]
+    spots = _Spots(books, asset, None if is_unlimited else _spot_limit(block), requested)
+    return [held for each, held in _serve(books, block, asset, [account], spots, requested) if each == account]
 
 
 def _has_only_full_freezes(books: Books, block: BlockContext, asset: bytes, account: bytes) -> bool:
@@ -203,11 +203,11 @@ def _serve(
     asset: bytes,
     accounts: list[bytes],
     spots: _Spots,
-    asked: tuple[bytes, Spot] | None,
+    requested: tuple[bytes, Spot] | None,
 ) -> list[tuple[bytes, Held]]:
     """Apply the regulatory orders over one party's accounts in sequence, and return the holds with their accounts.
 
-    With ``asked``, return only the holds on that account and spot.
+    With ``requested``, return only the holds on that account and spot.
     """
     over = list(rows_over(books, asset, accounts[0]))
     if len(accounts) == 1 and not any(row.holds or row.all_hold for _, _, _, row in over):
@@ -225,7 +225,7 @@ def _serve(
             over += [item for item in more if item[:3] not in listed]
     taken: dict[tuple[bytes, Spot], int] = {}
     held_of = dict.fromkeys(accounts, 0)
-    left_asked = None if asked is None else amount_in(books, asset, *asked)
+    left_asked = None if requested is None else amount_in(books, asset, *requested)
     exhausted: set[tuple[bytes, Bucket]] = set()
     result: list[tuple[bytes, Held]] = []
 
@@ -235,7 +235,7 @@ def _serve(
         if part:
             taken[each, spot] = taken.get((each, spot), 0) + part
             held_of[each] += part
-            if asked in (None, (each, spot)):
+            if requested in (None, (each, spot)):
                 result.append((each, Held(hold.identifier, spot, part, outcome)))
                 left_asked = None if left_asked is None else left_asked - part
         return part
@@ -261,12 +261,12 @@ def _serve(
         buckets = (Bucket.FREE,) if hold.order.takes else hold.order.buckets
         power = Power.PARTIAL_FREEZE if hold.order.takes else hold.order.power
         buckets = tuple(bucket for bucket in buckets if TABLE[bucket, power] is not Outcome.REFUSED)
-        if asked is not None and wanted == EVERYTHING:
+        if requested is not None and wanted == EVERYTHING:
             # This order holds all that is left in its buckets. Later orders have no base, so they need not know the
             # amount.
-            account, spot = asked
+            account, spot = requested
             if spot.bucket in buckets and account in hold.accounts:
-                hold_in(hold, account, spot, amount_in(books, asset, *asked), wanted, TABLE[spot.bucket, power])
+                hold_in(hold, account, spot, amount_in(books, asset, *requested), wanted, TABLE[spot.bucket, power])
             exhausted.update(product(hold.accounts, buckets))
             continue
         for bucket, each in _in_turn(books, buckets, hold.accounts):
@@ -278,7 +278,7 @@ def _serve(
                 wanted -= hold_in(hold, each, spot, amount, wanted, TABLE[bucket, power])
                 if not wanted or left_asked == 0:
                     break
-            if asked is None and not counts_unread:
+            if requested is None and not counts_unread:
                 list_unread(hold, each, bucket, wanted, TABLE[bucket, power])
     return result
 

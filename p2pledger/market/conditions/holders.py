@@ -60,7 +60,7 @@ from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
 
-MOST_COUNTED: Final = 20_000
+MAX_COUNTED: Final = 20_000
 """The maximum number of holdings of an asset whose holder rules are set or removed, before rules version 5."""
 
 
@@ -219,31 +219,31 @@ def _is_coming(row: HolderSum) -> int:
     return int(row.amount == 0 and row.promised > 0)
 
 
-def judge(
+def validate(
     books: Books,
     block: BlockContext,
     asset: bytes,
     holder: bytes,
     amount: int,
-    giver: bytes | None = None,
+    deliverer: bytes | None = None,
     *,
     is_outturn: bool = False,
     is_unbacked: bool = False,
 ) -> None:
     """Refuse with ``ineligible`` or ``holder_limit``, naming the condition, unless a holder may acquire this amount.
 
-    ``giver`` is the delivering holder, whose departure may make room under a limit; it is None if the units are created
+    ``deliverer`` is the holder whose departure may make room under a limit; it is None if the units are created
     or arrive from another register. The asset's issuer may always acquire, and so may a holder that delivers to itself
     or is owed an outturn. With ``is_unbacked``, an outturn has no old units behind it, and must still respect the limit
     on a holder's share.
     """
     rules = books.row(HolderRules, asset)
-    if rules is None or giver == holder:
+    if rules is None or deliverer == holder:
         return
     if is_outturn and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         rules = replace(rules, most_holders=0, most_share_ppm=rules.most_share_ppm if is_unbacked else 0)
     else:
-        claims.judge(books, block, asset, holder)
+        claims.validate(books, block, asset, holder)
     if holder_of(books, require_asset(books, asset).issuer) == holder:
         return
     if (rules.most_holders or rules.most_share_ppm) and require_asset(books, asset).flags & AssetFlag.COUNTING.value:
@@ -251,33 +251,36 @@ def judge(
     present = sum_of(books, asset, holder)
     if rules.most_holders and present == _NOTHING:
         count = holder_count(books, asset)
-        given = _NOTHING if giver is None else sum_of(books, asset, giver)
-        leaves = giver is not None and (given.amount, given.promised) == (amount, 0)  # An ask may want 2^64 or more.
+        given = _NOTHING if deliverer is None else sum_of(books, asset, deliverer)
+        leaves = deliverer is not None and (given.amount, given.promised) == (
+            amount,
+            0,
+        )  # An ask may want 2^64 or more.
         if count.amount + count.promised + 1 - int(leaves) > rules.most_holders:
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_holders} holders"))
     if rules.most_share_ppm:
         instrument = instrument_of(books, asset)
         whole = instrument.issue_size if instrument is not None else 0
         if not whole:
-            whole = circulating(books, asset) + (amount if giver is None else 0)
+            whole = circulating(books, asset) + (amount if deliverer is None else 0)
         share = present.amount + present.promised + amount
         if share * PARTS_PER_MILLION > rules.most_share_ppm * whole:
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_share_ppm} ppm"))
 
 
-def judge_receipt(books: Books, block: BlockContext, movement: Movement) -> None:
+def validate_receipt(books: Books, block: BlockContext, movement: Movement) -> None:
     """Refuse a movement whose receiver is ineligible for the asset, or would exceed a holder limit."""
     assert movement.target is not None, "what enters has a target"
-    giver = None if movement.source is None else beneficial_owner_of(books, movement.source)
-    receipt = movement.asset, beneficial_owner_of(books, movement.target), movement.amount, giver
+    deliverer = None if movement.source is None else beneficial_owner_of(books, movement.source)
+    receipt = movement.asset, beneficial_owner_of(books, movement.target), movement.amount, deliverer
     is_unbacked = not movement.is_backed and movement.source_spot.bucket in (Bucket.FREE, Bucket.SETTLING)
-    judge(books, block, *receipt, is_outturn=movement.is_outturn, is_unbacked=is_unbacked)
+    validate(books, block, *receipt, is_outturn=movement.is_outturn, is_unbacked=is_unbacked)
 
 
 def require_entitled(books: Books, block: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
     """Refuse with ``ineligible`` to deliver an asset's outturns to a party that may not hold the asset itself."""
     if (holder := beneficial_owner_of(books, receiver)) != beneficial_owner_of(books, deliverer):
-        claims.judge(books, block, asset, holder)
+        claims.validate(books, block, asset, holder)
 
 
 def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
@@ -295,7 +298,7 @@ def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
 
 
 def promise(books: Books, asset: bytes, account: bytes, amount: int) -> None:
-    """Count units that a locked instruction will deliver toward the receiver's limits. Call ``judge`` first."""
+    """Count units that a locked instruction will deliver toward the receiver's limits. Call ``validate`` first."""
     if is_counted(books, asset):
         change_for(books, asset, account, 0, amount)
 
@@ -327,7 +330,7 @@ class HolderGuard:
             return  # The rule has checked the beneficiaries.
         if pooled_asset(movement.target):
             return  # The pool's keeper validates the owners of its notes.
-        judge_receipt(books, block, movement)
+        validate_receipt(books, block, movement)
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount
@@ -348,7 +351,7 @@ def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]
     sums: dict[bytes, int] = {}
     for number, (key, row) in enumerate(books.rows(Holding, asset)):
         if number == most:
-            raise Refused(Reason.HOLDER_LIMIT, rule=f"at most {MOST_COUNTED} holdings can be counted at once")
+            raise Refused(Reason.HOLDER_LIMIT, rule=f"at most {MAX_COUNTED} holdings can be counted at once")
         account = key[16:]
         house = row.total
         if is_omnibus(books, account):

@@ -178,7 +178,7 @@ def require_issuable(books: Books, block: BlockContext, asset: bytes, more: int)
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(name)}")
 
 
-def judge(books: Books, asset: bytes) -> Asset:
+def validate(books: Books, asset: bytes) -> Asset:
     """Return an asset that is open to new business, or refuse with ``unknown_asset`` or ``inactive``."""
     row = require_asset(books, asset)
     if row.flags & AssetFlag.INACTIVE:
@@ -197,10 +197,10 @@ class InstrumentGuard:
     account_flags = 0
 
     def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        judge(books, movement.asset)
+        validate(books, movement.asset)
 
     def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        judge(books, movement.asset)
+        validate(books, movement.asset)
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
@@ -219,7 +219,7 @@ class IssueGuard:
     refuses     not_accredited, above_issue_size, transfer_restricted
     """
 
-    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
+    def validate(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION:
             return
         require_issuable(books, block, movement.asset, movement.amount)

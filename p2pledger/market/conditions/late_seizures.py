@@ -30,7 +30,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
-from p2pledger.primitives.schema.forms import SchemaRecord
+from p2pledger.primitives.schema.schemas import SchemaRecord
 
 MAX_NOTES: Final = 4_096
 """The maximum number of ``Seized`` notes of one closed register. Further seizures are not accepted."""

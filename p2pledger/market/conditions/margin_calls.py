@@ -21,7 +21,7 @@ from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import SchemaRecord
+from p2pledger.primitives.schema.schemas import SchemaRecord
 
 MAX_CALLS: Final = 16
 """The limit on the open calls of one agreement. A further one joins the newest, which takes the later deadline."""

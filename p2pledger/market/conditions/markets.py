@@ -20,9 +20,9 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
-MOST_MEMBERS: Final = 1_024
+MAX_MEMBERS: Final = 1_024
 """The maximum number of a market's members.
 
 The limit exists because a defaulter's collateral is shared among all other members in a single block.

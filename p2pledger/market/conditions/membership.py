@@ -20,7 +20,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 
 _EXPELLED: Final = int(AccountFlag.EXPELLED)
 
@@ -127,6 +127,6 @@ def _winds_down(books: Books, account: bytes, operation: Operation, transaction:
     if operation.one_way_deliverer():
         # With a leg from another deliverer it would be a trade.
         legs = (one for one in transaction if not isinstance(one, ExecuteDraft | ExecuteApproved | StampDraft))
-        givers = {one.one_way_deliverer() for one in legs}
-        return all(giver and same_party(books, account, giver) for giver in givers)
+        deliverers = {one.one_way_deliverer() for one in legs}
+        return all(deliverer and same_party(books, account, deliverer) for deliverer in deliverers)
     return operation.is_allowed_for_expelled(account)

@@ -39,8 +39,8 @@ from p2pledger.primitives.market.money import (
 )
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import since
 
 _SLOTS: Final = 16
 """The number of time slots into which an attestation's maximum age is divided, to track later payments."""
@@ -177,15 +177,15 @@ class MoneyGuard:
     account_flags: ClassVar[int] = 0
 
     def leaving(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        self._judge(books, movement)
+        self._validate(books, movement)
 
     def entering(self, books: Books, block: BlockContext, movement: Movement) -> None:
-        self._judge(books, movement)
+        self._validate(books, movement)
 
     def moved(self, books: Books, block: BlockContext, movement: Movement) -> None:
         pass
 
-    def _judge(self, books: Books, movement: Movement) -> None:
+    def _validate(self, books: Books, movement: Movement) -> None:
         require_usable(books, movement.asset, is_redeemed=movement.cause is Cause.DESTRUCTION)
 
 
@@ -211,7 +211,7 @@ class MoneySupplyGuard:
     refuses     wrong_money, stale_attestation, above_attestation
     """
 
-    def judge(self, books: Books, block: BlockContext, movement: Movement) -> None:
+    def validate(self, books: Books, block: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION:
             return
         asset = movement.asset

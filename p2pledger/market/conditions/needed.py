@@ -13,7 +13,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.schema.forms import SchemaRecord
+from p2pledger.primitives.schema.schemas import SchemaRecord
 
 EVERY_SUBJECT: Final = b""
 

@@ -28,7 +28,7 @@ from p2pledger.market.conditions.exemptions import PastExemption, keep_exemption
 from p2pledger.market.conditions.late_seizures import Seized, note_seized
 from p2pledger.market.conditions.order_effects import EVERYTHING, OrderOver, rows_over
 from p2pledger.market.conditions.parties import (
-    MOST_ACCOUNTS,
+    MAX_ACCOUNTS,
     beneficial_party_of,
     customer_of,
     live_accounts_of,
@@ -50,7 +50,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 MAX_ACCOUNTS_TOGETHER: Final = 256
 """The maximum number of a party's accounts across which a regulatory order can hold a single quantity.
@@ -194,7 +194,7 @@ def accounts_under(books: Books, party: bytes) -> list[bytes]:
     accounts = []
     for account in live_accounts_of(books, party):
         accounts.append(account)
-        if len(accounts) > MOST_ACCOUNTS:
+        if len(accounts) > MAX_ACCOUNTS:
             raise Refused(Reason.ORDER_TOO_WIDE)
     return [*accounts, *sub_accounts_of(books, party)]
 

@@ -29,7 +29,7 @@ from p2pledger.primitives.chain.parameters import (
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.chain.work import MIN_BLOCK_WORK, SCHEDULED_TASK_WORK
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import schema_of
+from p2pledger.primitives.schema.schemas import schema_of
 
 _MAX_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152

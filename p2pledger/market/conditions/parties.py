@@ -25,7 +25,7 @@ from p2pledger.primitives.market.parties import AccountKind, Tier
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
-MOST_ACCOUNTS: Final = 4_096
+MAX_ACCOUNTS: Final = 4_096
 """The maximum number of a party's accounts.
 
 A regulatory order over a party can cover this many, so no party can evade an order by opening more.
@@ -233,8 +233,8 @@ def finished_prefix(party: bytes) -> bytes:
 
 
 def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
-    """Yield a party's live accounts and then its finished programs, up to ``MOST_ACCOUNTS`` in all."""
-    room = MOST_ACCOUNTS
+    """Yield a party's live accounts and then its finished programs, up to ``MAX_ACCOUNTS`` in all."""
+    room = MAX_ACCOUNTS
     for account in live_accounts_of(books, party):
         room -= 1
         yield account

@@ -47,7 +47,7 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
-MOST_PERMISSIONS: Final = 256
+MAX_PERMISSIONS: Final = 256
 """The limit on a network's permissions, since every market operation reads them all."""
 
 PLAIN: Final = frozenset(kind.code for kind in (tx.Transfer, tx.Lock, tx.Issue, tx.Redeem))
@@ -102,7 +102,7 @@ class Permission(TableRow):
         return ""
 
 
-_decode_permission = lru_cache(maxsize=4 * MOST_PERMISSIONS)(Permission.decode)
+_decode_permission = lru_cache(maxsize=4 * MAX_PERMISSIONS)(Permission.decode)
 """Decodes a permission, with a cache. The same bytes give the same permission in any state."""
 
 
@@ -220,7 +220,7 @@ def require_side(
     omnibus customer acts through her broker, so she needs no allowing permission. Her refusal does not name the
     permission, whose row would identify her.
     """
-    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    rows = books.encoded_rows(Table.PERMISSIONS, MAX_PERMISSIONS)
     if not rows:
         return
     closing, groups = _by_subject(rows, operation, class_of(books, asset), register_of(asset))
@@ -282,7 +282,7 @@ def explain(
     if not _grants(books, article, party or actor, roles_in_force(books, entry) if entry else (), register):
         return Decision(False, article.name, _missing(article), article.name, party, roles)
 
-    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    rows = books.encoded_rows(Table.PERMISSIONS, MAX_PERMISSIONS)
     instrument_class = class_of(books, asset) if asset is not None and rows else ""
     scope, time_ms = _in_scope(rows, operation, instrument_class, register or b""), block.time_ms
     why_nots = [permission.weigh(actor, party, roles, amount, time_ms) for _, permission in scope]
@@ -337,7 +337,7 @@ def is_permissioned(books: Books, asset: bytes, instrument_class: str | None = N
     """Return whether a permission covers a basic operation on this asset, which then has the flag PERMISSIONED."""
     if instrument_class is None:
         instrument_class = class_of(books, asset)
-    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    rows = books.encoded_rows(Table.PERMISSIONS, MAX_PERMISSIONS)
     return any(_in_scope(rows, operation, instrument_class, register_of(asset)) for operation in PLAIN)
 
 
@@ -458,8 +458,8 @@ def _require_sound(books: Books, operation: SetPermission, rules_version: int, *
         raise Refused(Reason.BAD_PERMISSION, rule="until_ms is before from_ms")
     if "\0" in operation.name:
         raise Refused(Reason.BAD_PERMISSION, rule="name")
-    if is_new and sum(1 for _ in books.rows(_Stored)) >= MOST_PERMISSIONS:
-        raise Refused(Reason.BAD_PERMISSION, rule=f"at most {MOST_PERMISSIONS} permissions")
+    if is_new and sum(1 for _ in books.rows(_Stored)) >= MAX_PERMISSIONS:
+        raise Refused(Reason.BAD_PERMISSION, rule=f"at most {MAX_PERMISSIONS} permissions")
 
 
 def is_setter(books: Books, by: bytes, permission: Permission) -> bool:

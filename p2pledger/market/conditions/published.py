@@ -39,7 +39,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 ASSET_NAME: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")

@@ -43,7 +43,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 

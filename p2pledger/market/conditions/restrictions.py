@@ -231,8 +231,8 @@ class RestrictionGuard:
         if movement.cause is Cause.ARRIVAL:
             raise restricted(movement.asset, "no other register")
         if movement.target is not None and is_segregated(books, block, movement.target):
-            giver = movement.source or require_asset(books, movement.asset).issuer
-            if not same_party(books, giver, movement.target):
+            deliverer = movement.source or require_asset(books, movement.asset).issuer
+            if not same_party(books, deliverer, movement.target):
                 raise restricted(movement.asset, "no program of another party")
         if movement.source is None:
             row = require_restriction(books, movement.asset)

@@ -22,8 +22,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import operation_name
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 
 CUSTOMER_OPERATIONS: Final = frozenset(
     {

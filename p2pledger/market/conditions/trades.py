@@ -1,8 +1,8 @@
 """The description of a trade, and the checks that are the same on every route.
 
-Each route (instruction, offer, order book, forward, repo, subscription and so on) describes its business as a ``Trade``
-and passes it to ``check_trade``. An exchange of free units that no rule describes counts as a plain trade
-(``execution/plain_trades.py``).
+Each route (instruction, offer, order book, forward, repo, subscription and so on) describes its business as a
+``TradeDescription`` and passes it to ``check_trade``. An exchange of free units that no rule describes counts as a
+plain trade (``execution/plain_trades.py``).
 
     rule           applies to                                       function
     permissions    each side that agreed, in every asset it moves   check_trade
@@ -94,7 +94,7 @@ class Funding(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class TradeDescription:
     """A trade, whatever its route.
 
     ``consents`` maps each account that authorises it to the code of the operation by which it does. A consent covers
@@ -131,7 +131,7 @@ def sale_legs(seller: bytes, buyer: bytes, asset: bytes, units: int, money: byte
     return TradeLeg(seller, buyer, asset, units), TradeLeg(buyer, seller, money, price)
 
 
-def check_trade(books: Books, block: BlockContext, trade: Trade) -> None:
+def check_trade(books: Books, block: BlockContext, trade: TradeDescription) -> None:
     """Refuse a trade with ``not_permitted`` or ``over_limit``. Nothing is written."""
     if not block.has(Gate.TRADES_CHECKED_ALIKE):
         return
@@ -143,7 +143,7 @@ def check_trade(books: Books, block: BlockContext, trade: Trade) -> None:
                 require_within(books, key, row, amount)
 
 
-def _require_permitted(books: Books, block: BlockContext, trade: Trade) -> None:
+def _require_permitted(books: Books, block: BlockContext, trade: TradeDescription) -> None:
     sides, largest = trade.sides(books), Counter[tuple[bytes, bytes]]()
     for leg in trade.legs:
         for account in leg.deliverer, leg.receiver:
@@ -204,7 +204,7 @@ def require_current_price(books: Books, block: BlockContext, asset: bytes, price
         raise _old_price(asset)
 
 
-def note_ex_claims(books: Books, block: BlockContext, trade: Trade) -> None:
+def note_ex_claims(books: Books, block: BlockContext, trade: TradeDescription) -> None:
     """Make each buyer of a trade that settles now owe its seller the dividends that were ex when they agreed."""
     actions = {asset: [*ex_actions(books, block, asset)] for asset in {leg.asset for leg in trade.legs}}
     if not any(actions.values()):
@@ -219,7 +219,7 @@ def note_ex_claims(books: Books, block: BlockContext, trade: Trade) -> None:
                     _add_claim(books, block, identifier, action, MarketClaim(buyer, seller, units))
 
 
-def note_cum_claims(books: Books, block: BlockContext, trade: Trade) -> None:
+def note_cum_claims(books: Books, block: BlockContext, trade: TradeDescription) -> None:
     """Make each seller of a trade that settles now pass on the recorded dividends that its price includes.
 
     Refuse with ``late`` if such a dividend has closed, or was for units that have since been reorganised.

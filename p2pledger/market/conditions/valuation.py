@@ -203,7 +203,7 @@ def owed_for(
         return {asset: amount} if amount else {}
     try:
         for asset in exercise.others:
-            claims.judge(books, block, asset, beneficial_owner_of(books, creditor))
+            claims.validate(books, block, asset, beneficial_owner_of(books, creditor))
     except Refused:
         return {}
     return exercise.outturn(units)

@@ -155,7 +155,7 @@ def faults_of_effective(terms: Terms, rules_version: int) -> Iterator[Fault]:
             yield Fault(other, f"is missing, and {name} needs it")
     for first, second in _ORDER:
         if first in given and second in given and given[first] > given[second]:
-            yield Fault(first, f"is {_said(first, terms)}, beyond {second}, which is {_said(second, terms)}")
+            yield Fault(first, f"is {_describe(first, terms)}, beyond {second}, which is {_describe(second, terms)}")
     yield from (Fault(name, "is not above zero") for name in _POSITIVE if name in given and given[name] <= 0)
     if terms.coverageOfCreditEnhancement > ONE:
         yield Fault("coverageOfCreditEnhancement", "is more than all", "Write 70 % as 0.7")
@@ -167,7 +167,7 @@ def faults_of_effective(terms: Terms, rules_version: int) -> Iterator[Fault]:
     yield from _surprises(terms, given)
 
 
-def _said(name: str, terms: Terms) -> str:
+def _describe(name: str, terms: Terms) -> str:
     return KINDS[name].write(getattr(terms, name)).removesuffix("T00:00:00")
 
 

@@ -23,7 +23,7 @@ from p2pledger.market.contracts.decimals import number_text
 from p2pledger.market.contracts.sheets import in_words
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.wording import RULES, SENTENCES, SIDES, SUBJECTS, TITLES, WORDING
-from p2pledger.market.contracts.words import ROLES, TERMS, Said
+from p2pledger.market.contracts.words import ROLES, TERMS, Label
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import CONTRACT_TEXT_TAG, tagged_hash
@@ -41,7 +41,7 @@ _SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
 _LOANS: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "UMP")
 _DERIVATIVES: Final = ("FXOUT", "OPTNS", "FUTUR", "SWPPV", "SWAPS", "CAPFL")
 """The types whose termination price is stated from the creator's side, whatever its role."""
-_OUTERMOST: Final = Said("", "")
+_OUTERMOST: Final = Label("", "")
 _DESCRIPTIVE: Final = "marketValueObserved"
 _ALWAYS_STATED: Final = ("subject", "deliverySettlement")
 """The topics whose defaults apply even if none of their terms is given."""
@@ -79,8 +79,8 @@ class Agreement:
 
 
 class _Clause(NamedTuple):
-    title: Said
-    items: list[Said]
+    title: Label
+    items: list[Label]
 
 
 def render_text(agreement: Agreement, document_hash: bytes = b"", wording: int = WORDING) -> str:
@@ -92,7 +92,7 @@ def render_text(agreement: Agreement, document_hash: bytes = b"", wording: int =
     clauses = [
         _Clause(TITLES["parties"], [*_name_parties(agreement), _assign_roles(terms)]),
         *_state_terms(terms),
-        _Clause(TITLES["execution"], [_say(each) for each in ("payments", "rounding", "actions", "ending")]),
+        _Clause(TITLES["execution"], [_render(each) for each in ("payments", "rounding", "actions", "ending")]),
         _Clause(TITLES["prices"], list(_state_publishers(agreement, wording))),
         _Clause(TITLES["default"], list(_state_default(terms, agreement.margin))),
         _Clause(TITLES["margin"], list(_state_margin(agreement))),
@@ -104,7 +104,7 @@ def render_text(agreement: Agreement, document_hash: bytes = b"", wording: int =
 
 def render_terms(terms: Terms) -> str:
     """Return the clauses of the ACTUS terms alone, for reading before the parties are known."""
-    return _number([_Clause(TITLES["parties"], [_say("unnamed"), _assign_roles(terms)]), *_state_terms(terms)])
+    return _number([_Clause(TITLES["parties"], [_render("unnamed"), _assign_roles(terms)]), *_state_terms(terms)])
 
 
 def normalise_text(data: bytes) -> str:
@@ -144,12 +144,12 @@ def _number(clauses: list[_Clause]) -> str:
     return "\n".join(lines)
 
 
-def _fill(sentence: Said, **values: Said | str) -> Said:
-    both = {name: each if isinstance(each, Said) else Said(each, each) for name, each in values.items()}
-    return Said(*(sentence[at].format_map({name: each[at] for name, each in both.items()}) for at in (0, 1)))
+def _fill(sentence: Label, **values: Label | str) -> Label:
+    both = {name: each if isinstance(each, Label) else Label(each, each) for name, each in values.items()}
+    return Label(*(sentence[at].format_map({name: each[at] for name, each in both.items()}) for at in (0, 1)))
 
 
-def _say(key: str, **values: Said | str) -> Said:
+def _render(key: str, **values: Label | str) -> Label:
     return _fill(SENTENCES[key], **values)
 
 
@@ -172,18 +172,18 @@ _TOPICS: Final = _assign_topics()
 _DEFAULTS: Final = {each.name: each.default for each in fields(Terms) if each.default not in (None, "", ())}
 
 
-def _name_sides(terms: Terms) -> tuple[Said, Said]:
+def _name_sides(terms: Terms) -> tuple[Label, Label]:
     first, second = zip(*(each.split(",") for each in SIDES[terms.contractType]), strict=True)
-    return Said(*first), Said(*second)
+    return Label(*first), Label(*second)
 
 
-def _assign_roles(terms: Terms) -> Said:
+def _assign_roles(terms: Terms) -> Label:
     first, second = _name_sides(terms)
     by, other = (second, first) if terms.contractRole in _SECOND_ROLES else (first, second)
-    return _say("roles", by=by, other=other)
+    return _render("roles", by=by, other=other)
 
 
-def _state_terms(terms: Terms, part: Said = _OUTERMOST) -> Iterator[_Clause]:
+def _state_terms(terms: Terms, part: Label = _OUTERMOST) -> Iterator[_Clause]:
     """Yield a clause for each topic that has a term, with the defaults that apply. Inner contracts follow."""
     given, applied = terms.given, APPLIED[terms.contractType]
     topics = {name: topic if name in applied else _DESCRIPTIVE for name, topic in _TOPICS.items()}
@@ -193,7 +193,7 @@ def _state_terms(terms: Terms, part: Said = _OUTERMOST) -> Iterator[_Clause]:
         names = [x for x in topics if topics[x] == topic and (x in given or (x in applied and x in _DEFAULTS))]
         items = [_state_term(terms, name) for name in names]
         if topic == "subject":
-            items += [_pair(label, Said(*[_quote(each.code)] * 2)) for label, each in references if each.code]
+            items += [_pair(label, Label(*[_quote(each.code)] * 2)) for label, each in references if each.code]
         if items:
             yield _Clause(_join(part, TITLES[topic]), [*_state_rule(terms, topic), *items])
     for label, each in references:
@@ -201,13 +201,13 @@ def _state_terms(terms: Terms, part: Said = _OUTERMOST) -> Iterator[_Clause]:
             yield from _state_terms(each.terms, _join(part, label))
 
 
-def _label_reference(terms: Terms, at: int) -> Said:
+def _label_reference(terms: Terms, at: int) -> Label:
     roles = [each.role for each in terms.contractStructure]
     number = f" {roles[: at + 1].count(roles[at])}" if roles.count(roles[at]) > 1 else ""
-    return Said(*(each + number for each in ROLES[roles[at]]))
+    return Label(*(each + number for each in ROLES[roles[at]]))
 
 
-def _state_rule(terms: Terms, topic: str) -> Iterator[Said]:
+def _state_rule(terms: Terms, topic: str) -> Iterator[Label]:
     type_, (first, second) = terms.contractType, _name_sides(terms)
     if topic == "subject":
         yield SUBJECTS[type_]
@@ -225,25 +225,25 @@ def _state_rule(terms: Terms, topic: str) -> Iterator[Said]:
             yield RULES["late/forward"]
 
 
-def _state_term(terms: Terms, name: str) -> Said:
+def _state_term(terms: Terms, name: str) -> Label:
     kind, value = KINDS[name], getattr(terms, name)
     items = value if kind.is_list and isinstance(value, tuple) else (value,)
     words = [in_words(name, item) for item in items]
     if kind.name == "text" or (kind.name == "calendar" and value not in ("NC", "MF")):
-        words = [Said(*map(_quote, each)) for each in words]
+        words = [Label(*map(_quote, each)) for each in words]
     if name == "feeRate" and terms.feeBasis == "N":
         percent = number_text(value * 100)
-        words = [Said(f"{percent} % a year", f"每年{percent} %")]
-    label = Said(f"{TERMS[name].english} ({name})", f"{TERMS[name].chinese}（{name}）")
-    return _pair(label, Said("; ".join(each.english for each in words), "；".join(each.chinese for each in words)))
+        words = [Label(f"{percent} % a year", f"每年{percent} %")]
+    label = Label(f"{TERMS[name].english} ({name})", f"{TERMS[name].chinese}（{name}）")
+    return _pair(label, Label("; ".join(each.english for each in words), "；".join(each.chinese for each in words)))
 
 
-def _pair(label: Said, value: Said) -> Said:
-    return Said(f"{label.english}: {value.english}.", f"{label.chinese}：{value.chinese}。")
+def _pair(label: Label, value: Label) -> Label:
+    return Label(f"{label.english}: {value.english}.", f"{label.chinese}：{value.chinese}。")
 
 
-def _join(part: Said, title: Said) -> Said:
-    return Said(f"{part.english}: {title.english}", f"{part.chinese}：{title.chinese}") if part.english else title
+def _join(part: Label, title: Label) -> Label:
+    return Label(f"{part.english}: {title.english}", f"{part.chinese}：{title.chinese}") if part.english else title
 
 
 # The ledger's terms
@@ -254,57 +254,57 @@ def _name_account(agreement: Agreement, account: bytes) -> str:
     return f"{account.hex()} ({_quote(name)})" if name else account.hex()
 
 
-def _name_parties(agreement: Agreement) -> Iterator[Said]:
-    yield _say("network", network=agreement.network_id.hex())
-    yield _say("by", account=_name_account(agreement, agreement.contract.by))
-    yield _say("other", account=_name_account(agreement, agreement.contract.other))
+def _name_parties(agreement: Agreement) -> Iterator[Label]:
+    yield _render("network", network=agreement.network_id.hex())
+    yield _render("by", account=_name_account(agreement, agreement.contract.by))
+    yield _render("other", account=_name_account(agreement, agreement.contract.other))
 
 
-def _state_publishers(agreement: Agreement, wording: int) -> Iterator[Said]:
+def _state_publishers(agreement: Agreement, wording: int) -> Iterator[Label]:
     if publishers := agreement.contract.publishers:
-        yield _say("publishers", accounts=", ".join(_name_account(agreement, each) for each in publishers))
-        yield _say("age", days=str(agreement.contract.greatest_age))
+        yield _render("publishers", accounts=", ".join(_name_account(agreement, each) for each in publishers))
+        yield _render("age", days=str(agreement.contract.greatest_age))
         if wording >= 2:
-            yield _say("fixing")
+            yield _render("fixing")
     else:
-        yield _say("no_publishers")
+        yield _render("no_publishers")
 
 
-def _state_default(terms: Terms, margin: AgreeMargin | None) -> Iterator[Said]:
-    yield _say("default")
-    yield _say("default/margin" if margin else "default/balance")
+def _state_default(terms: Terms, margin: AgreeMargin | None) -> Iterator[Label]:
+    yield _render("default")
+    yield _render("default/margin" if margin else "default/balance")
     if terms.contractType in _LOANS:
-        yield _say("default/loan")
+        yield _render("default/loan")
     elif margin is None:
-        yield _say("default/derivative")
-    yield _say("collateral")
-    yield _say("obligations")
+        yield _render("default/derivative")
+    yield _render("collateral")
+    yield _render("obligations")
 
 
-def _state_margin(agreement: Agreement) -> Iterator[Said]:
+def _state_margin(agreement: Agreement) -> Iterator[Label]:
     if (margin := agreement.margin) is None:
-        yield _say("no_margin")
+        yield _render("no_margin")
         return
     money, decimals = asset_text(margin.money), agreement.decimals[margin.money]
     threshold, minimum = (f"{amount_text(x, decimals)} {money}" for x in (margin.threshold, margin.minimum_transfer))
-    yield _say("money", money=money)
-    yield _say("mark", mark=_quote(margin.mark)) if margin.mark else _say("no_mark")
-    yield _say("last_payment", money=money)
-    yield _say("threshold", threshold=threshold, minimum=minimum, money=money)
+    yield _render("money", money=money)
+    yield _render("mark", mark=_quote(margin.mark)) if margin.mark else _render("no_mark")
+    yield _render("last_payment", money=money)
+    yield _render("threshold", threshold=threshold, minimum=minimum, money=money)
     for each in margin.eligible:
-        yield _say("eligible", asset=_quote(asset_text(each.asset)), haircut=rate_text(each.haircut))
+        yield _render("eligible", asset=_quote(asset_text(each.asset)), haircut=rate_text(each.haircut))
     if margin.eligible:
-        yield _say("unpriced")
+        yield _render("unpriced")
         if not margin.mark:
-            yield _say("last_prices")
-    yield _say("call", money=money)
-    yield _say("deadline")
+            yield _render("last_prices")
+    yield _render("call", money=money)
+    yield _render("deadline")
 
 
-def _state_documents(agreement: Agreement, document_hash: bytes) -> Iterator[Said]:
+def _state_documents(agreement: Agreement, document_hash: bytes) -> Iterator[Label]:
     if agreement.margin is not None:
-        yield _say("restates", contract=agreement.margin.contract.hex())
+        yield _render("restates", contract=agreement.margin.contract.hex())
         if agreement.contract.text_hash:
-            yield _say("earlier", hash=agreement.contract.text_hash.hex())
-    yield _say("document", hash=document_hash.hex()) if document_hash else _say("no_document")
-    yield _say("precedence")
+            yield _render("earlier", hash=agreement.contract.text_hash.hex())
+    yield _render("document", hash=document_hash.hex()) if document_hash else _render("no_document")
+    yield _render("precedence")

@@ -14,7 +14,7 @@ from p2pledger.primitives.text.typed_text import normalise_number
 
 _PLACES: Final = 18
 ONE: Final = 10**_PLACES
-_MOST_DIGITS: Final = 24
+_MAX_DIGITS: Final = 24
 """The limit on digits before the point: more than any real amount needs, while keeping the numbers small."""
 
 
@@ -31,8 +31,8 @@ def number_of(given: str) -> int:
     whole, _, fraction = normalise_number(mantissa).partition(".")
     places = _PLACES + int(exponent or 0)
     digits = whole + fraction[: max(0, places)].ljust(max(0, places), "0")
-    if len(digits.lstrip("-")) > _PLACES + _MOST_DIGITS:
-        raise ValueError(f"{given.strip()} has more than {_MOST_DIGITS} digits before the point")
+    if len(digits.lstrip("-")) > _PLACES + _MAX_DIGITS:
+        raise ValueError(f"{given.strip()} has more than {_MAX_DIGITS} digits before the point")
     return int(digits) if places >= 0 else int(digits[:places] or 0)
 
 

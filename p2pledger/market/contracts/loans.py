@@ -20,7 +20,7 @@ from p2pledger.market.contracts.decimals import ONE, times
 from p2pledger.market.contracts.moments import DAY, Cycle, day_of_month, is_end_of_month, later, repeated
 from p2pledger.market.contracts.running import Contract, Do, Due, Family, Planned, State
 from p2pledger.market.contracts.schedules import business_days_before, cyclic, roll_date
-from p2pledger.market.contracts.terms import MOST_RATE
+from p2pledger.market.contracts.terms import MAX_RATE
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 
@@ -141,7 +141,7 @@ def rate_reset(contract: Contract, state: State, due: Due) -> int:
         state.rate = max(state.rate, terms.lifeFloor)
     if terms.lifeCap is not None:
         state.rate = min(state.rate, terms.lifeCap)
-    if abs(state.rate) > MOST_RATE:
+    if abs(state.rate) > MAX_RATE:
         what = f"{terms.marketObjectCodeOfRateReset} would make a rate of more than 10,000 %"
         raise InvalidInput(what, where=terms.contractID, hint="Publish 5 % as 0.05", code="not_observed")
     return 0

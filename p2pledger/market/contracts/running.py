@@ -34,7 +34,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 
 SPACE: Final = 1_000
 """The gap between the ranks of two event types. It leaves room for simultaneous events of one type."""
-_MOST_EVENTS: Final = 25_000
+_MAX_EVENTS: Final = 25_000
 """The maximum number of a contract's scheduled events: about two a day for thirty years."""
 _BOUNDED: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "SWPPV")
 """The contract types whose events a holiday never moves before the initial exchange or after maturity."""
@@ -351,8 +351,8 @@ class Contract:
                     time, reckoned = each if each in named else moved, moved if convention[0] == "S" else each
                 if time > status or (each > status and self.keeps_order):
                     agenda.append(new(Due, (time, rank, type_, do, tick(reckoned), each, value, currency)))
-        if len(agenda) > _MOST_EVENTS:
-            what = f"{len(agenda):,} events are more than {_MOST_EVENTS:,}"
+        if len(agenda) > _MAX_EVENTS:
+            what = f"{len(agenda):,} events are more than {_MAX_EVENTS:,}"
             hint = "Agree on longer cycles or an earlier end, or project a shorter period"
             raise InvalidInput(what, where=terms.contractID, hint=hint, code="bad_terms")
         if convention != "NOS" and self.keeps_order:

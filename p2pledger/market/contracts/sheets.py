@@ -10,7 +10,7 @@ from p2pledger.market.contracts.decimals import number_text
 from p2pledger.market.contracts.moments import DAY, Cycle, moment_text
 from p2pledger.market.contracts.running import Event
 from p2pledger.market.contracts.terms import KINDS, Reference, Terms
-from p2pledger.market.contracts.words import CHOICES, ROLES, TERMS, Said
+from p2pledger.market.contracts.words import CHOICES, ROLES, TERMS, Label
 from p2pledger.primitives.deferred import dataclass
 
 _PLACES: Final = 2
@@ -20,22 +20,22 @@ _PLACES: Final = 2
 class Line:
     """One line of a term sheet. ``part`` names the inner contract that has the term, and is empty for the outer one."""
 
-    part: Said
+    part: Label
     term: str
     formal: str
-    label: Said
-    value: Said
+    label: Label
+    value: Label
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
     """A term in which two contracts differ. The text is empty for a contract that lacks the term."""
 
-    part: Said
+    part: Label
     term: str
-    label: Said
-    one: Said
-    other: Said
+    label: Label
+    one: Label
+    other: Label
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,63 +48,63 @@ class Payments:
     second: int
 
 
-_OWN: Final = Said("", "")
+_OWN: Final = Label("", "")
 
 
-def sheet_of(terms: Terms, part: Said = _OWN) -> Iterator[Line]:
+def sheet_of(terms: Terms, part: Label = _OWN) -> Iterator[Line]:
     """Yield the lines of a term sheet, ordered by parties, subject, dates and amounts. Inner contracts come last."""
     for name, value in terms.given.items():
         if name != "contractStructure":
             kind = KINDS[name]
             items = value if kind.is_list else (value,)
             formal = ", ".join(map(kind.write, items))
-            said = [in_words(name, item) for item in items]
-            both = Said(", ".join(each.english for each in said), "，".join(each.chinese for each in said))
+            stated = [in_words(name, item) for item in items]
+            both = Label(", ".join(each.english for each in stated), "，".join(each.chinese for each in stated))
             yield Line(part, name, formal, TERMS[name], both)
     for place, reference in enumerate(terms.contractStructure):
         earlier = sum(each.role == reference.role for each in terms.contractStructure[:place])
         yield from _inner(reference, part, f" {earlier + 1}" if earlier else "")
 
 
-def _inner(reference: Reference, part: Said, number: str) -> Iterator[Line]:
+def _inner(reference: Reference, part: Label, number: str) -> Iterator[Line]:
     """Yield the lines of an inner contract. ``number`` distinguishes several with the same role."""
-    role = Said(*(f"{each}{number}" for each in ROLES[reference.role]))
-    name = Said(*(f"{outer}, {inner}".removeprefix(", ") for outer, inner in zip(part, role, strict=True)))
+    role = Label(*(f"{each}{number}" for each in ROLES[reference.role]))
+    name = Label(*(f"{outer}, {inner}".removeprefix(", ") for outer, inner in zip(part, role, strict=True)))
     if reference.terms is not None:
         yield from sheet_of(reference.terms, name)
     else:
-        code = Said(reference.code, reference.code)
+        code = Label(reference.code, reference.code)
         yield Line(part, "contractStructure", f"{reference.role} {reference.code}", role, code)
 
 
-def in_words(name: str, value: Any) -> Said:
+def in_words(name: str, value: Any) -> Label:
     """Return one value of a term in both languages."""
     kind = KINDS[name]
-    if said := CHOICES.get((name, str(value))):
-        return said
+    if stated := CHOICES.get((name, str(value))):
+        return stated
     if name == "fixingPeriod" and not value.months:
-        return Said(f"{value.days} business day{'s' * (value.days != 1)}", f"{value.days}个营业日")
+        return Label(f"{value.days} business day{'s' * (value.days != 1)}", f"{value.days}个营业日")
     if isinstance(value, Cycle):
         return _cycle_words(value, kind.name == "cycle")
     if kind.name == "moment":
         day, clock = moment_text(value).split("T")
-        return Said(*[day if clock == "00:00:00" else f"{day} {clock}"] * 2)
+        return Label(*[day if clock == "00:00:00" else f"{day} {clock}"] * 2)
     if kind.name == "rate":
-        return Said(*[f"{number_text(value * 100)} %"] * 2)
+        return Label(*[f"{number_text(value * 100)} %"] * 2)
     if kind.name == "amount":
-        return Said(*[_grouped(number_text(value))] * 2)
-    return Said(*[kind.write(value)] * 2)
+        return Label(*[_grouped(number_text(value))] * 2)
+    return Label(*[kind.write(value)] * 2)
 
 
-def _cycle_words(cycle: Cycle, is_repeated: bool) -> Said:
+def _cycle_words(cycle: Cycle, is_repeated: bool) -> Label:
     count, unit, chinese = (cycle.months, "month", "个月") if cycle.months else (cycle.days, "day", "天")
     if count and count % 12 == 0 and cycle.months:
         count, unit, chinese = count // 12, "year", "年"
     english = unit if is_repeated and count == 1 else f"{count} {unit}{'s' * (count != 1)}"
-    stub = Said(", with a long last period", "，不足一期并入末期") if cycle.long_stub else _OWN
+    stub = Label(", with a long last period", "，不足一期并入末期") if cycle.long_stub else _OWN
     if not is_repeated:
-        return Said(english, f"{count}{chinese}")
-    return Said(f"every {english}{stub.english}", f"每{count}{chinese}{stub.chinese}")
+        return Label(english, f"{count}{chinese}")
+    return Label(f"every {english}{stub.english}", f"每{count}{chinese}{stub.chinese}")
 
 
 def _grouped(text: str) -> str:

@@ -29,12 +29,12 @@ from p2pledger.primitives.text.typed_text import normalise_characters
 
 LIMIT_BYTES: Final = 65_536
 """The limit on the canonical bytes of one contract, including its inner contracts."""
-MOST_RATE: Final = 100 * ONE
+MAX_RATE: Final = 100 * ONE
 """The highest interest rate allowed, 10,000 % a year. It bounds amounts however often interest compounds."""
 _VERSION: Final = 1
-_MOST_ITEMS: Final = 1_000
-_MOST_LETTERS: Final = 200
-_MOST_REFERENCES: Final = 32
+_MAX_ITEMS: Final = 1_000
+_MAX_LETTERS: Final = 200
+_MAX_REFERENCES: Final = 32
 _SPACES: Final = " \t\r\n\u00a0\u3000"
 _UNSEEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Matches terminal control characters and text direction marks.
@@ -56,8 +56,8 @@ class Kind:
 
 def _some_text(given: str) -> str:
     text = given.strip(_SPACES)
-    if not text or len(text) > _MOST_LETTERS or _UNSEEN.search(text):
-        raise ValueError(f"{given[:40]!r} must be one line of 1 to {_MOST_LETTERS} characters")
+    if not text or len(text) > _MAX_LETTERS or _UNSEEN.search(text):
+        raise ValueError(f"{given[:40]!r} must be one line of 1 to {_MAX_LETTERS} characters")
     return text
 
 
@@ -65,7 +65,7 @@ def _rate_of(given: str) -> int:
     """Parse a rate such as ``0.035`` or ``3.5 %``."""
     text = normalise_characters(given)
     rate = number_of(text[:-1]) // 100 if text.endswith("%") else number_of(text)
-    if abs(rate) > MOST_RATE:
+    if abs(rate) > MAX_RATE:
         raise ValueError(f"{text} is more than 10,000 % a year")
     return rate
 
@@ -411,8 +411,8 @@ def _name_of(written: str, where: str) -> str:
 def _value(kind: Kind, given: Any) -> Any:
     if kind.is_list:
         items = given if isinstance(given, list | tuple) else [given]
-        if len(items) > _MOST_ITEMS:
-            raise ValueError(f"the list has {len(items)} items, but at most {_MOST_ITEMS} are allowed")
+        if len(items) > _MAX_ITEMS:
+            raise ValueError(f"the list has {len(items)} items, but at most {_MAX_ITEMS} are allowed")
         return tuple(kind.read(_plain(item)) for item in items)
     return kind.read(_plain(given))
 
@@ -421,8 +421,8 @@ def _plain(given: Any) -> str:
     if not isinstance(given, str | int) or isinstance(given, bool):
         raise ValueError(f"{str(given)[:40]!r} is neither a string nor a number")
     text = str(given)
-    if len(text) > _MOST_LETTERS:
-        raise ValueError(f"{text[:40]!r} has {len(text)} characters, but at most {_MOST_LETTERS} are allowed")
+    if len(text) > _MAX_LETTERS:
+        raise ValueError(f"{text[:40]!r} has {len(text)} characters, but at most {_MAX_LETTERS} are allowed")
     return text
 
 
@@ -446,8 +446,8 @@ def _named(texts: Any) -> dict[str, Any]:
 
 def _references(given: Any, where: str) -> tuple[Reference, ...]:
     items = given if isinstance(given, list | tuple) else [given]
-    if len(items) > _MOST_REFERENCES:
-        raise ValueError(f"the contract has {len(items)} references, but at most {_MOST_REFERENCES} are allowed")
+    if len(items) > _MAX_REFERENCES:
+        raise ValueError(f"the contract has {len(items)} references, but at most {_MAX_REFERENCES} are allowed")
     found = []
     for item in items:
         if not isinstance(item, Mapping):

@@ -9,18 +9,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.market.contracts.words import Said
+from p2pledger.market.contracts.words import Label
 
 WORDING: Final = 2
 """The version of the wording, which each text states."""
 
 
-def _parse(table: str) -> dict[str, Said]:
+def _parse(table: str) -> dict[str, Label]:
     """Parse paragraphs of the form ``keys | English | 中文``, which may run over several lines."""
-    found: dict[str, Said] = {}
+    found: dict[str, Label] = {}
     for paragraph in table.strip().split("\n\n"):
         keys, english, chinese = map(str.strip, paragraph.split("|"))
-        found |= dict.fromkeys(keys.split(), Said(english.replace("\n", " "), chinese.replace("\n", "")))
+        found |= dict.fromkeys(keys.split(), Label(english.replace("\n", " "), chinese.replace("\n", "")))
     return found
 
 

@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 
-class Said(NamedTuple):
+class Label(NamedTuple):
     """One label in both languages."""
 
     english: str
     chinese: str
 
 
-def _said(table: str) -> dict[str, Said]:
+def _parse_labels(table: str) -> dict[str, Label]:
     """Parse a table of labels, with lines such as ``name | English | 中文``."""
     lines = (tuple(map(str.strip, line.split("|"))) for line in table.strip().splitlines())
-    return {name: Said(english, chinese) for name, english, chinese in lines}
+    return {name: Label(english, chinese) for name, english, chinese in lines}
 
 
-TERMS: Final = _said("""
+TERMS: Final = _parse_labels("""
 contractType | Type | 合约类型
 contractID | Identifier | 合约编号
 contractRole | Creator's role | 创建方角色
@@ -122,7 +122,7 @@ delinquencyPeriod | Delinquency period | 违约宽限期
 delinquencyRate | Annual penalty rate | 罚息年利率
 """)
 
-_CHOICES: Final = _said("""
+_CHOICES: Final = _parse_labels("""
 contractType PAM | Bullet loan or bond | 到期一次还本的贷款或债券
 contractType LAM | Linear amortising loan | 等额本金贷款
 contractType NAM | Loan with fixed instalments and maturity | 固定还款额贷款
@@ -210,7 +210,7 @@ contractPerformance TE | terminated | 已终止
 """)
 CHOICES: Final = {tuple(key.split()): said for key, said in _CHOICES.items()}
 """The labels of enumerated values, by term and code."""
-EVENTS: Final = _said("""
+EVENTS: Final = _parse_labels("""
 IED | paid out | 放款
 FP | fee | 费用
 PR | principal | 还本
@@ -233,7 +233,7 @@ STD | settled | 结算
 MD | maturity | 到期
 AD | looked at | 观察
 """)
-ROLES: Final = _said("""
+ROLES: Final = _parse_labels("""
 FIL | First leg | 第一端
 SEL | Second leg | 第二端
 UDL | Underlying | 标的

@@ -22,7 +22,7 @@ from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.confidential import FreezeNotes, ReleaseNotes
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.market.orders import Appeal, Order
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def require_registers_open(

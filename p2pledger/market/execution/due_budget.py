@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Holding
-from p2pledger.market.conditions.holders import MOST_COUNTED
+from p2pledger.market.conditions.holders import MAX_COUNTED
 from p2pledger.market.features.instruments.holder_rules import HOLDING_PAGE
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.rule import Refused
@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import MAX_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _HOLDERS_A_UNIT: Final = 10
 
@@ -42,7 +42,7 @@ class DueBudget:
             cost = row.leg_count
         elif isinstance(operation, SetHolderRules):
             self._require_some(taken)
-            most = HOLDING_PAGE if Gate.PAGED_HOLDER_COUNTS.applies(rules_version) else MOST_COUNTED
+            most = HOLDING_PAGE if Gate.PAGED_HOLDER_COUNTS.applies(rules_version) else MAX_COUNTED
             cost = 1 + sum(1 for _ in islice(books.rows(Holding, operation.asset), most)) // _HOLDERS_A_UNIT
         else:
             return taken

@@ -19,7 +19,14 @@ from typing import Final, NamedTuple
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of, same_party, sub_account_of
 from p2pledger.market.conditions.permissions import presumed_flags
-from p2pledger.market.conditions.trades import Principals, Trade, TradeLeg, check_trade, ex_actions, note_ex_claims
+from p2pledger.market.conditions.trades import (
+    Principals,
+    TradeDescription,
+    TradeLeg,
+    check_trade,
+    ex_actions,
+    note_ex_claims,
+)
 from p2pledger.market.execution.prepared_prices import check_prepared_prices
 from p2pledger.market.features.repo.feature import REPO
 from p2pledger.market.holdings.buckets import FREE_SPOT
@@ -33,7 +40,7 @@ from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _DESCRIBED: Final = frozenset({TakeOffer.code, PayAcross.code, Allocate.code, *(kind.code for kind in REPO.rules)})
 """The operations whose movements of free units belong to business that has a description of its own."""
@@ -77,11 +84,11 @@ def _conclude(books: Books, block: BlockContext, operations: Sequence[Operation]
     sold = _paid_deliveries(deliveries, by_owner=by_owner)
     consents = {account: Transfer.code for each in sold for account in (each.leg.deliverer, each.leg.receiver)}
     # An allocation has met permissions of its own.
-    check_trade(books, block, Trade([each.leg for each in sold if not each.is_allocation], consents))
+    check_trade(books, block, TradeDescription([each.leg for each in sold if not each.is_allocation], consents))
     for each in sold:
         if each.is_allocation and _is_pooled(books, each) and any(ex_actions(books, block, each.leg.asset)):
             raise Refused(Reason.BAD_CUSTODY, "a customer trades ex-dividend only in a sub-account")
-    trade = Trade([each.leg for each in sold], consents)
+    trade = TradeDescription([each.leg for each in sold], consents)
     note_ex_claims(books, block, trade)
     return trade.legs
 

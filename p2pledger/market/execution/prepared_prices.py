@@ -23,7 +23,7 @@ from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, StampDraft
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def check_prepared_prices(

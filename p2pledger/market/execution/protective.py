@@ -35,7 +35,7 @@ from p2pledger.primitives.market.offerings import CancelOffering
 from p2pledger.primitives.market.repos import EndRepo
 from p2pledger.primitives.market.restrictions import CancelSale
 from p2pledger.primitives.market.trading import AdmitTrader
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def is_protective(books: Books, block: BlockContext, operation: Operation) -> bool:

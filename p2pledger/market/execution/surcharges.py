@@ -58,7 +58,7 @@ from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 FREE_REFUSALS: Final = (
     Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.FEE_TOO_LOW, Reason.UNAUTHORISED,

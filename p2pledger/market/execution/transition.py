@@ -120,7 +120,7 @@ from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.amendments import is_guarded
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _MAX_FORGOTTEN: Final = 65_536
 _BLOCK_LEVELS: Final = STACK_LEVELS + 30
@@ -199,7 +199,7 @@ def _execute(
         faults = _Faults([*due.faults], in_bulk and is_compiled(branch))
         all_codes: list[bytes] = []
         rules: dict[int, str] = {}
-        told: dict[int, tuple[object, ...]] = {}
+        values: dict[int, tuple[object, ...]] = {}
         dealings: list[tuple[int, bytes, bytes]] = []
         calls: list[tuple[int, bytes]] = []
         chain_id = int.from_bytes(spec.network_id, "big")
@@ -263,7 +263,7 @@ def _execute(
                             faults.contain(error, signed, block)
                     if books is not None:
                         books.post(branch)
-                    told[done + at] = () if books is None else tuple(books.report_entries)
+                    values[done + at] = () if books is None else tuple(books.report_entries)
                     if rule:
                         rules[done + at] = rule
                     fees += paid
@@ -292,7 +292,7 @@ def _execute(
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else NO_RULES
     roots = version.root(), core.receipts_root(ids, joined)
-    return Outcome(version, ids, joined, *roots, named, due, told, tuple(dealings), tuple(faults.found), tuple(calls))
+    return Outcome(version, ids, joined, *roots, named, due, values, tuple(dealings), tuple(faults.found), tuple(calls))
 
 
 def _deferred(signed: SignedTransaction) -> Receipt:
@@ -467,7 +467,7 @@ def _execute_one(
     if block.spec.application and block.spec.application.is_open:
         open_caller_account(books, signed)
     try:
-        reason, at, rule = _judge_authority(books, signed, block)
+        reason, at, rule = _validate_authority(books, signed, block)
     except Exception as error:
         reason, at, rule = faults.contain(error, signed, block)
     if reason in REPEAT_REFUSALS:
@@ -536,7 +536,7 @@ def _is_free_vote(state: Readable, transaction: Transaction, block: BlockContext
     return is_poor and any(voter.account == first.by for voter in voters_of(books, block))
 
 
-def _judge_authority(books: Books, signed: SignedTransaction, block: BlockContext) -> tuple[Reason, int, str]:
+def _validate_authority(books: Books, signed: SignedTransaction, block: BlockContext) -> tuple[Reason, int, str]:
     """Check the signatures of the fee payer, its idempotency key, and the signatures that each operation requires.
 
     A repeat must not reach the operations: they can report an unusual case, and the core does not look at them.

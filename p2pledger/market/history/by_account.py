@@ -42,7 +42,7 @@ from p2pledger.market.history.packed import (
     views_of,
 )
 from p2pledger.market.history.program_streams import streams_of_runs
-from p2pledger.market.history.report import movement_of, told
+from p2pledger.market.history.report import movement_of, reported_items
 from p2pledger.market.history.statuses import STATUS_EVENTS, reference_of, status_entries
 from p2pledger.market.history.subtrees import changed_subtrees
 from p2pledger.market.holdings.movement import Movement
@@ -124,7 +124,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         found |= marks.share_marks(parts[Table.BENEFICIARIES])
     executions: list[ExecutionEntry] = []
     if (rest := events_in_core(header, before, outcome, batches, parts)) is None:
-        report = list(told(outcome, batches))
+        report = list(reported_items(outcome, batches))
         executions = executions_of(before, after, header.time_ms, report) if Table.ORDER_BOOKS in parts else []
         rest = _all_of(report, parts, found)
         rest.journal.add_streams(streams_of(after, executions))

@@ -97,10 +97,10 @@ class _Explainer:
         for account, cause in found:
             self.causes[account].append(cause)
 
-    def add(self, told: Sequence[object]) -> None:
+    def add(self, reported: Sequence[object]) -> None:
         """Add the causes of the movements that one transaction, or all of a block's scheduled tasks, reported."""
         block = self._block
-        items = [movement_of(each) if isinstance(each, core.PlainMovement) else each for each in told]
+        items = [movement_of(each) if isinstance(each, core.PlainMovement) else each for each in reported]
         block.siblings = [each for each in items if isinstance(each, Movement)]
         for item in items:
             if isinstance(item, Note):

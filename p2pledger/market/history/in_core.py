@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.books import Books, RowWritten
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.exchange.rows import finished_order, open_order
-from p2pledger.market.features.programs.bulk import records_in, told_by
+from p2pledger.market.features.programs.bulk import records_in, reported_by
 from p2pledger.market.history import marks
 from p2pledger.market.history.packed import Journal
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders
@@ -62,15 +62,15 @@ def events_in_core(
 
     ``parts`` are the changed records by table.
     """
-    after, told = outcome.version, _Told(header, before, outcome.version)
-    if not all(told.add(index, items) for index, items in _told_in_python(outcome)):
+    after, reported = outcome.version, _Reported(header, before, outcome.version)
+    if not all(reported.add(index, items) for index, items in _reported_in_python(outcome)):
         return None
     searched = marks.searched_in_core(parts, (before, after))
     made = core.block_events(
         *(before, after, header.height, header.time_ms, list(_plain(outcome, batches))),
-        [*told.moved, *((first, moved) for first, _, moved in outcome.dealings)],
-        [*told.written, *((first, written) for first, written, _ in outcome.dealings)],
-        b"".join(sorted(told.noted)),
+        [*reported.moved, *((first, moved) for first, _, moved in outcome.dealings)],
+        [*reported.written, *((first, written) for first, written, _ in outcome.dealings)],
+        b"".join(sorted(reported.noted)),
         [parts.get(table, b"") for table in _OWN],
         [(table, parts[table], skipped) for table, skipped in searched.items()],
     )
@@ -80,7 +80,7 @@ def events_in_core(
     report = [
         (position, number - 1 if number else None, item)
         for position, number, moved in movements
-        for item in told.items_of(moved)
+        for item in reported.items_of(moved)
     ]
     if Table.OFFERS in parts:
         report += [
@@ -105,16 +105,16 @@ def _plain(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[
         first += columns.count
 
 
-def _told_in_python(outcome: Outcome) -> Iterator[tuple[int | None, Iterable[object]]]:
+def _reported_in_python(outcome: Outcome) -> Iterator[tuple[int | None, Iterable[object]]]:
     if outcome.due.told:
         yield None, outcome.due.told
     yield from outcome.told.items()
     for first, records in outcome.calls:
         for index, record in records_in(records):
-            yield first + index, told_by(record)
+            yield first + index, reported_by(record)
 
 
-class _Told:
+class _Reported:
     """The items that Python rules have reported (``Books.report_entries``), in the core's formats.
 
     The core gets all movements of trading orders, because executions depend on each other. For any other items it gets

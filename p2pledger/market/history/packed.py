@@ -36,7 +36,7 @@ OF_STREAM: Final = b"\1"
 """The byte that prefixes a stream's key, as opposed to an account's, in the key space POSTINGS."""
 PIECE_BYTES: Final = 1_024
 PIECE_KEY: Final = Struct(">QI")
-MOST_IN_BLOCK: Final = 1 << 24
+MAX_IN_BLOCK: Final = 1 << 24
 """The upper bound on a transaction's or a search key's number within a block.
 
 The index stores a position as the height times this constant, plus that number.
@@ -127,7 +127,7 @@ def cause_in(event: Sequence[Any], account: bytes) -> Any:
 
 
 def places_of(marks: Iterable[tuple[bytes, int]], height: int) -> bytes:
-    first = height * MOST_IN_BLOCK
+    first = height * MAX_IN_BLOCK
     return b"".join([mark + (first + number).to_bytes(8, "big") for mark, number in marks])
 
 
@@ -234,7 +234,7 @@ def _rows(packed: Packed) -> list[RowVersion]:
 
 
 def _marks(packed: Packed) -> list[tuple[bytes, int]]:
-    return [(mark, position % MOST_IN_BLOCK) for mark, position in Struct(">8sQ").iter_unpack(packed.places)]
+    return [(mark, position % MAX_IN_BLOCK) for mark, position in Struct(">8sQ").iter_unpack(packed.places)]
 
 
 def _subtrees(packed: Packed) -> list[tuple[bytes, bytes]]:

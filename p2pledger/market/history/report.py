@@ -19,7 +19,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import RowWritten
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.features.programs.bulk import records_in, told_by
+from p2pledger.market.features.programs.bulk import records_in, reported_by
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.market.holdings.movement import Cause, MovedInBulk, Movement, moved_in_bulk
@@ -56,14 +56,14 @@ class ChangedRow:
 
 def movements(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[ReportedMovement]:
     """Yield all movements of a block in order. ``batches`` are those with which it was executed."""
-    for index, item in told(outcome, batches):
+    for index, item in reported_items(outcome, batches):
         if isinstance(item, core.PlainMovement):
             yield ReportedMovement(index, movement_of(item))
         elif isinstance(item, Movement):
             yield ReportedMovement(index, item)
 
 
-def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int | None, object]]:
+def reported_items(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int | None, object]]:
     """Yield (transaction index, item) for all items that a block's rules reported, in order.
 
     The index is None for a scheduled task.
@@ -105,9 +105,9 @@ def _in_bulk(
 def _dealings(outcome: Outcome) -> Iterator[tuple[int, object]]:
     """Yield the instructions and offers that the core wrote, and their movements, in transaction order."""
     for first, written, moved in outcome.dealings:
-        told: list[tuple[int, object]] = [*moved_in_bulk(moved)]
-        told += [(index, RowWritten(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
-        for index, item in sorted(told, key=itemgetter(0)):
+        reported: list[tuple[int, object]] = [*moved_in_bulk(moved)]
+        reported += [(index, RowWritten(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
+        for index, item in sorted(reported, key=itemgetter(0)):
             yield first + index, item
 
 
@@ -115,7 +115,7 @@ def _calls(outcome: Outcome) -> Iterator[tuple[int, object]]:
     """Yield the movements and runs of the programs that the core called, in transaction order."""
     for first, records in outcome.calls:
         for index, record in records_in(records):
-            for item in told_by(record):
+            for item in reported_by(record):
                 yield first + index, item
 
 

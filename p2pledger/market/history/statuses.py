@@ -50,8 +50,8 @@ def status_entries(
     block, after the block).
     """
     key, _, new = change
-    said = _instruction(change, *states) if table == _INSTRUCTIONS else None
-    reference, statuses, concerned = said or _dealing(STATUS_EVENTS[Table(table)], change, *books)
+    stated = _instruction(change, *states) if table == _INSTRUCTIONS else None
+    reference, statuses, concerned = stated or _dealing(STATUS_EVENTS[Table(table)], change, *books)
     named = [(key, reference)]
     if statuses[0] != statuses[1] and statuses[0].endswith("(OTHR)") and table == _INSTRUCTIONS and new:
         named += _unchanged_follower(new, *states)

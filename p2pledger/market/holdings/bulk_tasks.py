@@ -94,10 +94,10 @@ def in_runs(
         plain = in_core(books.posted(), limit - done)
         done += plain
         step = 1 if plain else 2 * step  # Where few holders are plain, asking the core for each would cost most.
-        if asked := min(step, limit - done):
-            found = in_python(asked)
+        if requested := min(step, limit - done):
+            found = in_python(requested)
             done += found
-            if found < asked:
+            if found < requested:
                 break
     return done
 

@@ -139,11 +139,11 @@ _CAUSES: Final = {Bucket.SETTLING: Cause.SETTLEMENT, Bucket.COMMITTED: Cause.RET
 
 def moved_in_bulk(data: bytes) -> Iterator[tuple[int, Movement]]:
     """Decode the core's packed movements (``Branch.dealings_moved``). Yield each with its transaction's index."""
-    for index, operation, left, came, reference, asset, giver, taker, amount in _MOVED.iter_unpack(data):
+    for index, operation, left, came, reference, asset, deliverer, receiver, amount in _MOVED.iter_unpack(data):
         source, target = (Spot(Bucket(bucket), reference) if bucket else FREE_SPOT for bucket in (left, came))
-        is_release = source.bucket is Bucket.ESCROWED and giver == taker
+        is_release = source.bucket is Bucket.ESCROWED and deliverer == receiver
         cause = Cause.RETURN if is_release else _CAUSES.get(source.bucket, Cause.OWNER)
-        yield index, Movement(asset, giver, source, taker, target, amount, cause, operation)
+        yield index, Movement(asset, deliverer, source, receiver, target, amount, cause, operation)
 
 
 class Guard(Protocol):
@@ -171,4 +171,4 @@ class Guard(Protocol):
 class SupplyGuard(Protocol):
     """Validates every creation and destruction of units. It raises Refused with the name of the rule."""
 
-    def judge(self, books: Books, block: BlockContext, movement: Movement, /) -> None: ...
+    def validate(self, books: Books, block: BlockContext, movement: Movement, /) -> None: ...

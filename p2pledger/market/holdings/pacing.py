@@ -17,7 +17,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 SLOT_MS: Final = 250
 TASK_SLOT_MS: Final = 500

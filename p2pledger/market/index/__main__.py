@@ -48,7 +48,7 @@ from p2pledger.market.index.service import Service
 from p2pledger.market.index.store import Index, set_index_aside
 from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
-_LOOK_EVERY_S: Final = 0.5
+_POLL_INTERVAL_S: Final = 0.5
 """The interval at which the index polls for blocks if it is not woken."""
 _REST: Final = 4
 """The ratio of the indexer's sleeping time to its working time.
@@ -68,7 +68,7 @@ _HOLD_NOTE_S: Final = 600.0
 _MAX_NOTED: Final = 64
 
 
-def _tell(**values: object) -> None:
+def _report(**values: object) -> None:
     print(json.dumps(values), flush=True)
 
 
@@ -104,11 +104,11 @@ class _Pace:
         owed_s = max(self._rested_s, begun_s - _BURST_S) + (1 + _REST) * (now_s - begun_s)
         self._rested_s = min(owed_s, now_s + _LONGEST_REST_S)
         await trio.sleep_until(self._rested_s)
-        with trio.move_on_after(_LOOK_EVERY_S):
+        with trio.move_on_after(_POLL_INTERVAL_S):
             while not follower.behind:
                 if service.has_waiting_readers and not self._has_asked:
                     self._has_asked = True
-                    _tell(hurry=True)
+                    _report(hurry=True)
                 self._woken = trio.Event()
                 await self._woken.wait()
 
@@ -131,7 +131,7 @@ def _failed(directory: Path, finals: FinalBlockReader, noted: set[str], error: D
     if error.what not in noted and len(noted) < _MAX_NOTED:
         noted.add(error.what)
         kept = ". It is kept, because this node lacks blocks to rebuild it from" * _is_index_damage(error)
-        _tell(note=f"A query has failed: {error}{kept}")
+        _report(note=f"A query has failed: {error}{kept}")
 
 
 def _drop_replaced(folders: list[Path], follower: Follower) -> None:
@@ -193,10 +193,10 @@ async def _run(directory: Path, node_port: int, feed: FeedReader | None, priorit
         port = await sessions.listen(config.listen_host, config.index_port)
         nursery.start_soon(service.watch_lag)
         await nursery.start(sessions.run)
-        _tell(port=port)
+        _report(port=port)
         check_hold_s, migration = trio.current_time(), Migration(directory, genesis, finals, index)
         if is_migrating := index.explained_height is not None:
-            _tell(note=f"Movements up to height {index.marked_from - 1} get their business causes in the background")
+            _report(note=f"Movements up to height {index.marked_from - 1} get their business causes in the background")
         replaced = [] if finals.anchor_height() else sorted((directory / INDEX_FOLDER).glob("damaged-*"))
         while True:
             if replaced and not finals.anchor_height():
@@ -204,13 +204,13 @@ async def _run(directory: Path, node_port: int, feed: FeedReader | None, priorit
             if config.index_keep_days and trio.current_time() >= check_hold_s:
                 check_hold_s = trio.current_time() + _HOLD_NOTE_S
                 if hold := waiting_for(index, directory, config.index_keep_days):
-                    _tell(note=f"The index is not pruned: {hold.to_error()}")
+                    _report(note=f"The index is not pruned: {hold.to_error()}")
             for note in index.notes:
-                _tell(note=note)
+                _report(note=note)
             index.notes.clear()
             begun_s = trio.current_time()
             if follower.behind:
-                service.tell(await trio.to_thread.run_sync(priority.run, follower.advance))
+                service.notify(await trio.to_thread.run_sync(priority.run, follower.advance))
             if follower.has_unused_state:
                 await trio.to_thread.run_sync(follower.drop_state)
             while config.index_keep_days and await trio.to_thread.run_sync(
@@ -233,14 +233,16 @@ def main() -> int:
         trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0, feed, priority)
     except* core.StateUnreadable:
         StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
-        _tell(error="its copy of the state cannot be read, and is rebuilt", code="state_damaged")
+        _report(error="its copy of the state cannot be read, and is rebuilt", code="state_damaged")
     except* P2PLedgerError as group:
         error = leaf_exceptions(group)[0]
-        _tell(error=str(error), code=getattr(error, "code", ""))
+        _report(error=str(error), code=getattr(error, "code", ""))
         if getattr(error, "code", "") == "foreign_state_root":
             StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
         if _is_index_damage(error):
-            _tell(note=f"The index is rebuilt. The old one is kept in {set_index_aside(directory / INDEX_FOLDER).name}")
+            _report(
+                note=f"The index is rebuilt. The old one is kept in {set_index_aside(directory / INDEX_FOLDER).name}"
+            )
     return 1
 
 

@@ -75,8 +75,8 @@ def settled_fills(index: IndexReader, read: Reading, height: int, skip: int) -> 
         or read.scope.may_read_any((sale.account, purchase.account), asset)
     ]
     lines = (
-        SettledLine("fill", book, name, giver, taker, asset, read.decimals(asset), amount)
-        for name, book, giver, taker, asset, amount in legs[skip : skip + PAGE]
+        SettledLine("fill", book, name, deliverer, receiver, asset, read.decimals(asset), amount)
+        for name, book, deliverer, receiver, asset, amount in legs[skip : skip + PAGE]
     )
     return Settled(height, len(legs), tuple(lines))
 

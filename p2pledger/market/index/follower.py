@@ -38,9 +38,9 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.garbage import pause_collector
 from p2pledger.primitives.responses.history import History
 
-_MOST_BLOCKS: Final = 256
+_MAX_BLOCKS: Final = 256
 """The maximum number of blocks in one write."""
-_MOST_TRANSACTIONS: Final = 20_000
+_MAX_TRANSACTIONS: Final = 20_000
 """The number of transactions after which no further block is added to one write to the index."""
 _MIN_ITEMS: Final = 200_000
 _MAX_ITEMS: Final = 400_000
@@ -113,7 +113,7 @@ class Follower:
         histories: list[History] = []
         root, indexed, transactions, items = None, self._index.height, 0, 0
         room = min(max(_MIN_ITEMS, sum(self._row_counts.values()) // _STATE_ROWS_PER_ITEM), _MAX_ITEMS)
-        for height in range(indexed + 1, self._limit_to_feed(newest, indexed) + 1)[:_MOST_BLOCKS]:
+        for height in range(indexed + 1, self._limit_to_feed(newest, indexed) + 1)[:_MAX_BLOCKS]:
             if (found := self._read_feed(height, newest)) is None and root is not None and root.is_fed:
                 break  # Loading a state may take long, so the fed blocks are written first.
             history, root = found or self._replay(height)
@@ -122,7 +122,7 @@ class Follower:
             self._row_counts.update({table: count for table, _, count in history.tables})
             transactions += len(history.ids) // 32
             items += packed_of(history).items()
-            if transactions >= _MOST_TRANSACTIONS or items >= room:
+            if transactions >= _MAX_TRANSACTIONS or items >= room:
                 break
         if root is not None:
             self._index.write(histories, root)

@@ -18,7 +18,7 @@ from p2pledger.primitives.text.parsers import parse_json
 
 _BACKOFF_S: Final = Backoff(0.5, 60.0)
 """The pauses before a restart. They grow until a process has run for longer than their limit."""
-_PATIENCE_S: Final = 2.0
+_TIMEOUT_S: Final = 2.0
 """How long to wait for the index process to exit."""
 
 
@@ -60,20 +60,20 @@ async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: 
                 nursery.start_soon(_wake, process, blocks)
             async for data in process.stdout:
                 *lines, unread = (unread + data).split(b"\n")
-                for said in map(_object_in, lines):
-                    if "hurry" in said:
+                for stated in map(_object_in, lines):
+                    if "hurry" in stated:
                         if blocks is not None:
                             blocks.hurry()
-                    elif "port" in said:
-                        log("info", "index_listening", (("port", said["port"]),))
-                        await listens(said["port"])
-                    elif "error" in said:
-                        sentence = said["error"]
+                    elif "port" in stated:
+                        log("info", "index_listening", (("port", stated["port"]),))
+                        await listens(stated["port"])
+                    elif "error" in stated:
+                        sentence = stated["error"]
                     else:
-                        log("warning", "index_note", (("sentence", said["note"]),))
+                        log("warning", "index_note", (("sentence", stated["note"]),))
             nursery.cancel_scope.cancel()
     finally:
-        await end_child(process, _PATIENCE_S)
+        await end_child(process, _TIMEOUT_S)
     return sentence
 
 
@@ -93,7 +93,7 @@ def _fed_height(blocks: BlockSignal | None) -> str:
 def _object_in(line: bytes) -> dict[str, Any]:
     """Parse a line of the process's output as a JSON object. Any other line becomes a note."""
     try:
-        said = parse_json(line)
+        stated = parse_json(line)
     except ValueError:
-        said = None
-    return said if isinstance(said, dict) else {"note": line.decode("utf-8", "replace")}
+        stated = None
+    return stated if isinstance(stated, dict) else {"note": line.decode("utf-8", "replace")}

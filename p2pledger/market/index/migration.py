@@ -11,7 +11,7 @@ from pathlib import Path
 
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.causes import causes_of
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.index.execution import Execution
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.genesis import Genesis
@@ -36,7 +36,7 @@ class Migration:
                     before = execution.version
                     block, outcome, batches = execution.execute_next()
                     if block.height > explained:
-                        blocks[block.height] = causes_of(before, outcome.version, told(outcome, batches))
+                        blocks[block.height] = causes_of(before, outcome.version, reported_items(outcome, batches))
                     if time.monotonic() >= until_s:
                         break
                 reached = max(reached, execution.block.height)

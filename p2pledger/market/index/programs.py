@@ -14,7 +14,7 @@ from p2pledger.market.features.programs.host import SYSTEM_STATE, ZERO
 from p2pledger.market.features.programs.rows import File, FileRow, file_key
 from p2pledger.market.features.programs.running import Inputs, environment_of
 from p2pledger.market.features.programs.trials import MAX_FIRST_STEP, PageFull, Tracer
-from p2pledger.market.history.packed import MOST_IN_BLOCK
+from p2pledger.market.history.packed import MAX_IN_BLOCK
 from p2pledger.market.history.program_streams import PROGRAM_STREAMS, program_stream
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
@@ -109,7 +109,7 @@ VIEWS: Final[Mapping[str, tuple[int, Callable[[IndexReader, Reading, Fields], ob
 
 def _from(index: IndexReader, stream: bytes, height: int, place: int) -> Iterator[_Entry]:
     """Yield a stream's entries after a position. Entries may be large, so they are read in small pages."""
-    while blocks := list(index.executions(stream, height, min(place, MOST_IN_BLOCK), 128)):
+    while blocks := list(index.executions(stream, height, min(place, MAX_IN_BLOCK), 128)):
         for block in blocks:
             entries: Any = block.entries
             yield from ((block.height, block.time_ms, entry) for entry in entries)

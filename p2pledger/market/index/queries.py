@@ -29,7 +29,7 @@ class Queries:
             try:
                 return self.connection.execute(sql, values).fetchall()
             except (sqlite3.Error, OSError):
-                with told(self.path):  # Only here, since entering it takes as long as a query.
+                with translate_errors(self.path):  # Only here, since entering it takes as long as a query.
                     raise
 
     def base(self) -> int:
@@ -59,7 +59,7 @@ class Queries:
         """Sort pages of (key, height, value) records on disk, and yield (height, key, value) in that order."""
         with self._table("(key, height, value)", ()) as name:
             for records in pages:
-                with self.lock, told(self.path), self.connection:
+                with self.lock, translate_errors(self.path), self.connection:
                     self.connection.execute("BEGIN")
                     self.connection.executemany(f"INSERT INTO {name} VALUES (?, ?, ?)", records)
             yield from self.sorted(f"SELECT height, key, value FROM {name}", (), "SELECT * FROM {sorted}", 500)
@@ -77,7 +77,7 @@ class Queries:
 
 
 @contextmanager
-def told(path: Path) -> Iterator[None]:
+def translate_errors(path: Path) -> Iterator[None]:
     """Translate SQLite and system errors to DamagedStore or StorageFailed."""
     try:
         yield

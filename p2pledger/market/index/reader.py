@@ -18,11 +18,11 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.market.history.packed import MOST_IN_BLOCK, PLACE_BYTES, RECENT
+from p2pledger.market.history.packed import MAX_IN_BLOCK, PLACE_BYTES, RECENT
 from p2pledger.market.index.layer import BEHIND_ALL, Layer
 from p2pledger.market.index.legacy_layer import ADDED_TABLES, LegacyLayer
 from p2pledger.market.index.packed_layer import PackedLayer
-from p2pledger.market.index.queries import Queries, told
+from p2pledger.market.index.queries import Queries, translate_errors
 from p2pledger.market.index.runs import NEWEST
 from p2pledger.primitives.codec import Value, decode_trusted
 from p2pledger.primitives.reasons import Reason
@@ -74,7 +74,7 @@ class IndexReader:
                 hint="Start the node with an index. If it has only just started with one, wait a moment",
                 code="no_index",
             )
-        with told(self.path):
+        with translate_errors(self.path):
             self._file = self.path.stat().st_ino
             self._reader = sqlite3.connect(
                 f"{self.path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
@@ -271,7 +271,7 @@ class IndexReader:
         try:
             return [self._in_block(*each) for each in found]
         finally:
-            self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
+            self._require_state(height if skip >= MAX_IN_BLOCK else height - 1)
 
     def _in_block(self, height: int, entries: Sequence[tuple[Any, ...]]) -> BlockEntries:
         [(block, time_ms, ids)] = self._rows("SELECT id, time_ms, ids FROM blocks WHERE height = ?", height)
@@ -288,7 +288,7 @@ class IndexReader:
         lists = self._rows("SELECT data FROM gathered") + self._rows(_LISTS, first_bits(prefix))
         listed, base = b"".join([data for (data,) in lists]), self.base
         places = {
-            (listed[at : at + 8], *divmod(int.from_bytes(listed[at + 8 : at + 16], "big"), MOST_IN_BLOCK))
+            (listed[at : at + 8], *divmod(int.from_bytes(listed[at + 8 : at + 16], "big"), MAX_IN_BLOCK))
             for at in _found(listed, prefix)
         }
         return sorted(place for place in places if place[1] > base)
@@ -328,7 +328,7 @@ class IndexReader:
         for identifier in sorted(ids):  # Neighbours are on one page.
             listed = b"".join([data for (data,) in self._rows(_LISTS, first_bits(identifier))])
             found[identifier] = {
-                divmod(int.from_bytes(listed[at + 8 : at + 16], "big"), MOST_IN_BLOCK)
+                divmod(int.from_bytes(listed[at + 8 : at + 16], "big"), MAX_IN_BLOCK)
                 for at in _found(listed, identifier[:8])
             }
         for height, block in gathered:
@@ -449,7 +449,7 @@ def unfit(path: Path, network_id: bytes) -> str:
     if not path.exists():
         return ""
     try:
-        with told(path), closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)) as probe:
+        with translate_errors(path), closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)) as probe:
             [application_id] = probe.execute("PRAGMA application_id").fetchone()
             [version] = probe.execute("PRAGMA user_version").fetchone()
             if application_id != APPLICATION_ID or version not in _READABLE_FORMATS:

@@ -58,9 +58,9 @@ from p2pledger.primitives.responses.history import (
 from p2pledger.primitives.responses.queries import Reply, ViewAnswer
 from p2pledger.primitives.responses.storage import Pruned
 
-_MOST_OPEN: Final = 64
+_MAX_OPEN: Final = 64
 """The maximum number of open queries per session. Further ones are refused with ``busy``."""
-_MOST_WAIT_MS: Final = 20_000
+_MAX_WAIT_MS: Final = 20_000
 """The longest time for which a query waits for events."""
 _REVIEW_INTERVAL_S: Final = 2.0
 _MAX_LAG_S: Final = 3.5
@@ -68,12 +68,12 @@ _MAX_LAG_S: Final = 3.5
 _SAMPLE_INTERVAL_S: Final = 0.5
 _STREAM_KINDS: Final = ("events", "explained_events", "executions")
 _PUBLIC_KINDS: Final = ("index_status", "reach", "outcomes", "moment")
-_PATIENCE_S: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 """The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
-_SHORT_PATIENCE_S: Final = 1.0
+_SHORT_TIMEOUT_S: Final = 1.0
 """The seconds that a query waits for a block that is not final yet, and so may never come."""
-_MOST_ARGUMENTS: Final = 16
-_MOST_WORKERS: Final = 2
+_MAX_ARGUMENTS: Final = 16
+_MAX_WORKERS: Final = 2
 """The maximum number of queries about past states that are computed at once."""
 _OUTCOMES_AT_ONCE: Final = 128
 """The number of transactions looked up before yielding to other queries."""
@@ -125,7 +125,7 @@ class Service:
         self._index = index
         self._newest = NewestState(index)
         self._past = Past(genesis, own_key, finals, index, self._newest)
-        self._workers = trio.CapacityLimiter(_MOST_WORKERS)
+        self._workers = trio.CapacityLimiter(_MAX_WORKERS)
         self._guest_workers = trio.CapacityLimiter(1)
         self._nursery = nursery
         self._send = send
@@ -182,7 +182,7 @@ class Service:
     def has_waiting_readers(self) -> bool:
         return bool(self._news)
 
-    def tell(self, accounts: Iterable[bytes]) -> None:
+    def notify(self, accounts: Iterable[bytes]) -> None:
         """Wake the readers that wait for these accounts or streams, which have entries in new blocks."""
         touched = {_ANY_BLOCK, *accounts}
         for account in list(self._news) if _EVERYBODY in touched else touched & self._news.keys():
@@ -200,9 +200,9 @@ class Service:
                     for scope in self._running.pop(session, ()):
                         scope.cancel()
                 case Received(session, payload):
-                    self._hear(session, payload)
+                    self._receive(session, payload)
 
-    def _hear(self, session: int, payload: bytes) -> None:
+    def _receive(self, session: int, payload: bytes) -> None:
         try:
             message = decode_message(payload)
             if not isinstance(message, Query):
@@ -210,8 +210,8 @@ class Service:
         except PeerFault as fault:
             self._hang_up(session, fault.code, str(fault))
             return
-        if self._open[session] >= _MOST_OPEN:
-            sentence = f"this session already has {_MOST_OPEN} queries in progress"
+        if self._open[session] >= _MAX_OPEN:
+            sentence = f"this session already has {_MAX_OPEN} queries in progress"
             self._send(session, Answer(message.request, "busy", (sentence,)).encode())
             return
         self._open[session] += 1
@@ -234,7 +234,7 @@ class Service:
                 raise _NoAnswer("unknown_query", f"the index has no query {query.kind!r}; the queries are: {known}")
             count, respond = kind
             if not await self._confirm_access(reader, query.kind):
-                await self._wait_for(self._needed_height(), _PATIENCE_S)
+                await self._wait_for(self._needed_height(), _TIMEOUT_S)
                 await self._require_access(reader, query.kind)
             reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
             self._require_admitted(reader)  # It may have waited.
@@ -292,7 +292,7 @@ class Service:
         return IndexStatus(index.height, index.block, self._finals.newest_durable_height(), index.size_bytes)
 
     async def _reached(self, reader: Identity, fields: Fields) -> IndexStatus:
-        height, wait_ms = fields.integer("height", most=2**62), fields.integer("wait_ms", most=_MOST_WAIT_MS)
+        height, wait_ms = fields.integer("height", most=2**62), fields.integer("wait_ms", most=_MAX_WAIT_MS)
         await self._wait_for(height, wait_ms / 1_000)
         return await self._status(reader, fields)
 
@@ -322,16 +322,16 @@ class Service:
 
     async def _reach(self, height: int) -> None:
         """Wait a few seconds at most for the index to reach a height that is final, or soon will be."""
-        await self._wait_for(height, _PATIENCE_S if height <= self._finals.newest_height() else _SHORT_PATIENCE_S)
+        await self._wait_for(height, _TIMEOUT_S if height <= self._finals.newest_height() else _SHORT_TIMEOUT_S)
 
-    async def _wait_for(self, height: int, patience_s: float) -> None:
-        with trio.move_on_after(patience_s):
+    async def _wait_for(self, height: int, max_wait_s: float) -> None:
+        with trio.move_on_after(max_wait_s):
             while self._index.height < height:
                 await self._happened_to(_ANY_BLOCK)
 
     async def _at(self, reader: Identity, fields: Fields) -> tuple[Value, ...]:
         height, kind = fields.integer("height", most=2**62), fields.text("kind", most=64)
-        query = Query(0, kind, fields.array("arguments", most=_MOST_ARGUMENTS))
+        query = Query(0, kind, fields.array("arguments", most=_MAX_ARGUMENTS))
         if kind not in (*OF_ANY_STATE, "view"):
             known = ", ".join((*OF_ANY_STATE, "view"))
             raise _NoAnswer("unknown_query", f"query {kind!r} cannot read an earlier state; these queries can: {known}")
@@ -353,7 +353,7 @@ class Service:
                 state = _State(height, self._index.at(height))
                 return answer_about(state, self._root_after(height), query, past.reader(key, session))
             fields = Fields(query.arguments, what="query view", count=2)
-            name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MOST_ARGUMENTS)
+            name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MAX_ARGUMENTS)
             height, statement = past.view_at(name, arguments, height, past.reader(key, session))
             return Answer(0, "", ViewAnswer(height, self._root_after(height), statement).values())
         except NotKept as error:
@@ -363,7 +363,7 @@ class Service:
 
     async def _retired(self, reader: Identity, fields: Fields) -> RetiredPart:
         identifier, number = fields.binary("identifier", most=PART_KEY_WIDTH), fields.integer("part", most=2**32)
-        until = trio.current_time() + _PATIENCE_S
+        until = trio.current_time() + _TIMEOUT_S
         while True:
             height, scope = self._index.height, self._past.reader(reader.node_key, reader.name)
             try:
@@ -373,7 +373,7 @@ class Service:
             except NoView as refusal:
                 if refusal.code != "not_ready" or trio.current_time() > until:
                     raise _NoAnswer(refusal.code, str(refusal)) from None
-            await self._wait_for(height + 1, _SHORT_PATIENCE_S)
+            await self._wait_for(height + 1, _SHORT_TIMEOUT_S)
 
     def _root_after(self, height: int) -> bytes:
         """Return the state root after the block at a height."""
@@ -419,12 +419,12 @@ class Service:
             fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
         )
         limit = fields.integer("limit", least=1, most=MAX_EVENTS)
-        wait_ms = fields.integer("wait_ms", most=_MOST_WAIT_MS)
-        patience = trio.current_time() + _PATIENCE_S
+        wait_ms = fields.integer("wait_ms", most=_MAX_WAIT_MS)
+        timeout = trio.current_time() + _TIMEOUT_S
         while position.height > self._finals.newest_height():
-            if trio.current_time() > patience:
+            if trio.current_time() > timeout:
                 raise _NoAnswer("foreign_cursor", f"height {position.height} is not final here")
-            await self._wait_for(self._index.height + 1, _SHORT_PATIENCE_S)
+            await self._wait_for(self._index.height + 1, _SHORT_TIMEOUT_S)
         answer = EventsAnswer(min(self._index.height, position.height), position, ())
         with trio.move_on_after(wait_ms / 1_000):
             while True:

@@ -43,7 +43,7 @@ from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.market.history.packed import (
     JOURNAL,
-    MOST_IN_BLOCK,
+    MAX_IN_BLOCK,
     PLACE_BYTES,
     RECENT,
     ROOTS,
@@ -53,7 +53,7 @@ from p2pledger.market.history.packed import (
 )
 from p2pledger.market.index import run_writer, upgrade
 from p2pledger.market.index.legacy_layer import LegacyLayer
-from p2pledger.market.index.queries import Queries, told
+from p2pledger.market.index.queries import Queries, translate_errors
 from p2pledger.market.index.reader import (
     APPLICATION_ID,
     INDEX_FILE,
@@ -128,7 +128,7 @@ class Index(IndexReader):
         self.notes: list[str] = []
         self.rebuilds = 0
         """How often ``clear`` has been called."""
-        with told(path):
+        with translate_errors(path):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._lock = DirectoryLock(folder, "the index of a node")
         try:
@@ -156,7 +156,7 @@ class Index(IndexReader):
             self._open_to_read()
 
     def _open_to_write(self, path: Path, network_id: bytes) -> None:
-        with told(path):
+        with translate_errors(path):
             writer = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
             for pragma in (
                 "journal_mode = WAL",
@@ -209,7 +209,7 @@ class Index(IndexReader):
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:
-        with told(self.path):
+        with translate_errors(self.path):
             self._writer.execute("BEGIN IMMEDIATE")
             try:
                 yield
@@ -411,14 +411,14 @@ class Index(IndexReader):
         """Return the free pages to the file system. This needs free space for twice the remaining data."""
         with self._transaction():
             self._runs.flush()
-        with told(self.path):
+        with translate_errors(self.path):
             self._writer.execute("VACUUM")
             self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
 def _places_of(ids: bytes, height: int) -> bytes:
     """Return the packed look-up entries of a block's transactions: 8 bytes of each identifier, and its position."""
-    first, count = height * MOST_IN_BLOCK, len(ids) // 32
+    first, count = height * MAX_IN_BLOCK, len(ids) // 32
     places, positions = array("Q", bytes(PLACE_BYTES * count)), array("Q", range(first, first + count))
     if sys.byteorder == "little":
         positions.byteswap()
@@ -428,12 +428,12 @@ def _places_of(ids: bytes, height: int) -> bytes:
 
 def set_index_aside(folder: Path) -> Path:
     """Move a closed index into a new folder, and return that folder."""
-    with told(folder):
+    with translate_errors(folder):
         return set_aside(folder, [f"{INDEX_FILE}{suffix}" for suffix in ("", "-wal", "-shm")])
 
 
 def remove_index(folder: Path) -> None:
     """Delete an index that nobody has open."""
-    with told(folder):
+    with translate_errors(folder):
         for suffix in ("", "-wal", "-shm"):
             (folder / f"{INDEX_FILE}{suffix}").unlink(missing_ok=True)

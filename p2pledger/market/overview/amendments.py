@@ -59,7 +59,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.amendments import MAX_QUERY_BYTES, AmendedTerms
 from p2pledger.primitives.schema.amendments import encode_terms, key_fields
 from p2pledger.primitives.schema.fields import Blob, Number, Switch
-from p2pledger.primitives.schema.forms import read_fields
+from p2pledger.primitives.schema.schemas import read_fields
 
 # The terms ------------------------------------------------------------------------------------------------------------
 
@@ -284,9 +284,9 @@ def amended_terms(read: Reading, fields: Fields) -> AmendedTerms:
     kind = _BY_CODE.get((fields.boolean("is_change"), fields.integer("code")))
     if kind is None:
         raise NoView("bad_arguments", "this is not the code of an amendment")
-    form = key_fields(kind)
+    schema = key_fields(kind)
     values = decode(fields.binary("key", most=MAX_QUERY_BYTES), limit_bytes=MAX_QUERY_BYTES, what="key")
-    key = read_fields(form, Fields(values, what="key", count=len(form)))
+    key = read_fields(schema, Fields(values, what="key", count=len(schema)))
     if not _MAY_READ[kind](read, *key):
         raise read.scope.refusal("the present terms")
     return AmendedTerms(encode_terms(kind, PRESENT_TERMS[kind](Books(read.version), *key)))

@@ -23,7 +23,7 @@ from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, asset_text, nearest
 from p2pledger.primitives.responses.directory import Directory, DirectoryLine, KeeperLine, Readers, Signers
 from p2pledger.primitives.responses.labels import MAX_LABELS, LabelLine, Labels
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import ListOf, Operation
+from p2pledger.primitives.schema.schemas import ListOf, Operation
 
 IDENTIFIERS: Final = ListOf("identifiers", Blob("identifier", 16, 32), 1, MAX_LABELS)
 _MAX_SCANNED_PARTIES: Final = 5_000

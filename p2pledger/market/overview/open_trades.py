@@ -81,7 +81,7 @@ class _Queue:
         near = self._breaks.line(key, row) if is_firm else None
         if near and not is_ours and not near.is_duplicate:  # Our side of the break stands for both.
             return None
-        own = {account: said for account, said in participants_of(read.books, key) if account in accounts}
+        own = {account: affirmation for account, affirmation in participants_of(read.books, key) if account in accounts}
         rival = self._breaks.rival(key, row) if row.counterparty in accounts else b""
         actions = tuple(
             TradeAction(name, by, signer_of(read.books, by))
@@ -143,12 +143,12 @@ class _Queue:
 
 
 def _actions(
-    read: Reading, key: bytes, row: InstructionRow, account: bytes, said: AffirmationRow, rival: bytes
+    read: Reading, key: bytes, row: InstructionRow, account: bytes, affirmation: AffirmationRow, rival: bytes
 ) -> Iterator[str]:
     if row.is_locked:
         return
     if row.origin is Origin.VENUE and row.conflict:
-        yield from ["affirm_separate"] * (account != row.by) + ["cancel"] * (not said.cancels)
+        yield from ["affirm_separate"] * (account != row.by) + ["cancel"] * (not affirmation.cancels)
         return
     if conflicting_trade(read.books, key, row):
         if account == row.by:
@@ -156,7 +156,7 @@ def _actions(
         return
     is_matched, is_sender = row.matched is Matched.MATCHED, account == row.by
     if row.processing is Processing.ACCEPTED:
-        if not said.affirmed:
+        if not affirmation.affirmed:
             awaits_side = row.is_side and not is_matched and account == row.counterparty
             if awaits_side or (row.origin is Origin.VENUE and unbooked_key(read, key, row, account)):
                 yield "affirm_own"
@@ -165,9 +165,9 @@ def _actions(
             yield "correct"
             if row.conflict:
                 yield "resend"
-    yield "release" if said.held else "hold"
+    yield "release" if affirmation.held else "hold"
     decides = is_matched and (row.origin is Origin.VENUE or row.counterparty in (b"", account))
-    if not said.cancels and (is_sender or decides or not said.affirmed):
+    if not affirmation.cancels and (is_sender or decides or not affirmation.affirmed):
         yield "cancel"
 
 

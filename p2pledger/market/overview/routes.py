@@ -38,7 +38,7 @@ from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.routes import MAX_GIVEN_OFFERS, RouteLine, RouteLines
 from p2pledger.primitives.schema.fields import Account, AssetName, Number, Reference
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 
 MAX_ROWS: Final = 500_000
 """The row budget of one search. No index lists the offers in money, so it reads them all, unless some are given."""

@@ -30,8 +30,8 @@ def settled(read: Reading, fields: Fields) -> Settled:
         [line for line in _settled_at(read, height) if read.scope.may_read_any(line[3:5], line[5])] if height else []
     )
     lines = [
-        SettledLine(what, identifier, name, giver, taker, asset, read.decimals(asset), amount)
-        for what, identifier, name, giver, taker, asset, amount in found[skip : skip + PAGE]
+        SettledLine(what, identifier, name, deliverer, receiver, asset, read.decimals(asset), amount)
+        for what, identifier, name, deliverer, receiver, asset, amount in found[skip : skip + PAGE]
     ]
     return Settled(height, len(found), tuple(lines))
 

@@ -18,7 +18,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.signing import MAX_RECORDS, RecordSummaries, RecordSummary
 from p2pledger.primitives.schema.fields import Reference
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import price_text
 

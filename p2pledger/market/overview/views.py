@@ -35,7 +35,7 @@ from p2pledger.market.reading import budget
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.guests import GUEST_VIEWS, INVITED_VIEWS
-from p2pledger.market.reading.readers import Reader, Tells
+from p2pledger.market.reading.readers import Reader, Visibility
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES
@@ -50,54 +50,54 @@ from p2pledger.primitives.schema.fields import (
     Reference,
     Text,
 )
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 
 _OPERATIONS: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, 256)
 _ALL: Final = (
-    View("positions", holdings.positions, (Account("subject"),), Tells.OWN),
-    View("positions_page", holdings.positions_page, (Account("subject"), CURSOR), Tells.OWN),
-    View("investor", holdings.investor, (Account("reader"), Account("party")), Tells.OWN),
-    View("investor_page", holdings.investor_page, (Account("reader"), Account("party"), CURSOR), Tells.OWN),
+    View("positions", holdings.positions, (Account("subject"),), Visibility.OWN),
+    View("positions_page", holdings.positions_page, (Account("subject"), CURSOR), Visibility.OWN),
+    View("investor", holdings.investor, (Account("reader"), Account("party")), Visibility.OWN),
+    View("investor_page", holdings.investor_page, (Account("reader"), Account("party"), CURSOR), Visibility.OWN),
     View(
         "look_through",
         holdings.look_through_account,
         (Account("reader"), Account("account"), AssetName("asset")),
-        Tells.OWN,
+        Visibility.OWN,
     ),
     View(
         "look_through_page",
         holdings.look_through_page,
         (Account("reader"), Account("account"), AssetName("asset"), CURSOR),
-        Tells.OWN,
+        Visibility.OWN,
     ),
-    View("tasks", tasks.tasks, (Account("party"),), Tells.OWN),
-    View("tasks_page", tasks.tasks_page, (Account("party"), CURSOR), Tells.OWN),
+    View("tasks", tasks.tasks, (Account("party"),), Visibility.OWN),
+    View("tasks_page", tasks.tasks_page, (Account("party"), CURSOR), Visibility.OWN),
     View(
         "open_trades",
         open_trades.open_trades,
         (Account("party"), Text("only", 0, 16), Reference("after", optional=True), Number("limit", 1, PAGE)),
-        Tells.OWN,
+        Visibility.OWN,
     ),
-    View("own_references", open_trades.own_references, (INSTRUCTIONS,), Tells.OWN),
+    View("own_references", open_trades.own_references, (INSTRUCTIONS,), Visibility.OWN),
     # Parties are public. Their accounts are listed only for readers who may read everything.
-    View("directory", directory.directory, (Account("after", optional=True),), Tells.PUBLIC),
-    View("nearest_party", directory.nearest_party, (Text("name", 1, MAX_PARTY_NAME_BYTES),), Tells.PUBLIC),
-    View("labels", directory.labels, (directory.IDENTIFIERS,), Tells.OWN),
-    View("signers", directory.signers, (_OPERATIONS,), Tells.PUBLIC),
-    View("readers", directory.readers, (), Tells.PUBLIC),
-    View("shortages", shortages.shortages, (_OPERATIONS,), Tells.OWN),
-    View("route", routes.route, routes.ARGUMENTS, Tells.OWN),
-    View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
-    View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
-    View("record_summaries", summaries.record_summaries, (summaries.RECORDS,), Tells.OWN),
-    View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
-    View("amended_terms", amendments.amended_terms, amendments.ARGUMENTS, Tells.OWN),
-    View("expected_terms", expected_terms.expected_terms, (Blob("operation", 1, MAX_QUERY_BYTES),), Tells.OWN),
+    View("directory", directory.directory, (Account("after", optional=True),), Visibility.PUBLIC),
+    View("nearest_party", directory.nearest_party, (Text("name", 1, MAX_PARTY_NAME_BYTES),), Visibility.PUBLIC),
+    View("labels", directory.labels, (directory.IDENTIFIERS,), Visibility.OWN),
+    View("signers", directory.signers, (_OPERATIONS,), Visibility.PUBLIC),
+    View("readers", directory.readers, (), Visibility.PUBLIC),
+    View("shortages", shortages.shortages, (_OPERATIONS,), Visibility.OWN),
+    View("route", routes.route, routes.ARGUMENTS, Visibility.OWN),
+    View("settled", settled.settled, (Number("height"), Number("skip")), Visibility.OWN),
+    View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Visibility.OWN),
+    View("record_summaries", summaries.record_summaries, (summaries.RECORDS,), Visibility.OWN),
+    View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Visibility.OWN),
+    View("amended_terms", amendments.amended_terms, amendments.ARGUMENTS, Visibility.OWN),
+    View("expected_terms", expected_terms.expected_terms, (Blob("operation", 1, MAX_QUERY_BYTES),), Visibility.OWN),
     View(
         "open_actions",
         open_actions.open_actions,
         (AssetName("asset"), Reference("action", optional=True)),
-        Tells.PUBLIC,
+        Visibility.PUBLIC,
     ),
     *(each for feature in FEATURES for each in feature.views),
 )
@@ -146,7 +146,7 @@ def view(
 
 def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     """Return the response of a view, within the row budget. Every view of a node or an HTTP server runs here."""
-    if read.scope.is_guest and AUDIENCES[name] not in (Tells.OWN, Tells.NAMED) and name not in GUEST_VIEWS:
+    if read.scope.is_guest and AUDIENCES[name] not in (Visibility.OWN, Visibility.NAMED) and name not in GUEST_VIEWS:
         raise read.scope.refusal(f"the view {name}")
     if read.scope.is_invited and name not in INVITED_VIEWS:
         raise read.scope.refusal(f"the view {name}")

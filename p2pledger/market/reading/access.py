@@ -30,15 +30,15 @@ from p2pledger.primitives.chain.transactions import read_operation
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.notation.quoting import party_label
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 RowT = TypeVar("RowT", bound=Row)
 
 PAGE: Final = 1_000
 """The limit on lines in one page of a response."""
-_MOST_OPERATIONS: Final = 256
+_MAX_OPERATIONS: Final = 256
 """The limit on operations in one query."""
-_MOST_OPERATION_BYTES: Final = 65_536
+_MAX_OPERATION_BYTES: Final = 65_536
 """The maximum size, in bytes, of one operation in a query."""
 
 
@@ -239,8 +239,8 @@ class Reading:
 
 def operations_of(fields: Fields) -> Iterator[Operation]:
     """Yield the operations of a query, which are given as their canonical arrays."""
-    for data in fields.binaries("operations", most=_MOST_OPERATIONS):
-        yield read_operation(decode(data, limit_bytes=_MOST_OPERATION_BYTES, what="operation"))
+    for data in fields.binaries("operations", most=_MAX_OPERATIONS):
+        yield read_operation(decode(data, limit_bytes=_MAX_OPERATION_BYTES, what="operation"))
 
 
 def optional(fields: Fields, name: str, width: int = 32) -> bytes:

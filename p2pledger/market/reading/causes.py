@@ -131,16 +131,16 @@ class ExecutedBlock:
         flows = {(party(leg.giver), party(leg.taker)): leg.asset for leg in dealt}
         causes = {}
         for at, leg in enumerate(legs):
-            giver, taker, pays = party(leg.giver), party(leg.taker), self.is_money(leg.asset)
-            if giver == taker:
+            deliverer, receiver, pays = party(leg.giver), party(leg.taker), self.is_money(leg.asset)
+            if deliverer == receiver:
                 causes[leg] = BusinessCause.INTERNAL_TRANSFER, BusinessCause.INTERNAL_TRANSFER
             elif at in fees:
                 causes[leg] = BusinessCause.FEE, BusinessCause.FEE
-            elif pays and (giver in buyers or taker in sellers):
+            elif pays and (deliverer in buyers or receiver in sellers):
                 causes[leg] = BusinessCause.TRADE_PURCHASE, BusinessCause.TRADE_SALE
-            elif not pays and (taker in payers or giver in payees):
+            elif not pays and (receiver in payers or deliverer in payees):
                 causes[leg] = BusinessCause.TRADE_SALE, BusinessCause.TRADE_PURCHASE
-            elif flows.get((taker, giver), leg.asset) != leg.asset:
+            elif flows.get((receiver, deliverer), leg.asset) != leg.asset:
                 causes[leg] = BusinessCause.EXCHANGE, BusinessCause.EXCHANGE
             elif pays:
                 causes[leg] = BusinessCause.CASH_TRANSFER, BusinessCause.CASH_TRANSFER
@@ -161,14 +161,14 @@ def fee_legs(
 
     A fee is cash to or from the venue, or cash from a trading party to a party that delivers nothing.
     """
-    givers = {party(leg.giver) for leg in legs}
-    traders = {party(leg.giver) for leg in legs if party(leg.taker) in givers}
+    deliverers = {party(leg.giver) for leg in legs}
+    traders = {party(leg.giver) for leg in legs if party(leg.taker) in deliverers}
     return {
         at
         for at, leg in enumerate(legs)
         if is_cash(leg.asset)
-        for giver, taker in [(party(leg.giver), party(leg.taker))]
-        if (venue and party(venue) in (giver, taker)) or (giver in traders and taker not in givers)
+        for deliverer, receiver in [(party(leg.giver), party(leg.taker))]
+        if (venue and party(venue) in (deliverer, receiver)) or (deliverer in traders and receiver not in deliverers)
     }
 
 

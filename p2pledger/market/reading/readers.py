@@ -90,7 +90,7 @@ reveal its shares in such accounts.
 """
 _PRIVATE_KINDS: Final = frozenset(row.kind for row in (SubAccount, SubAccountByCustomer, SubAccountByOmnibus))
 """The kinds of rows in the table SHARED that are never served, because they name the customers of sub-accounts."""
-_MOST_REMEMBERED: Final = 65_536
+_MAX_REMEMBERED: Final = 65_536
 """The limit on access decisions that a ``Reader`` caches."""
 
 
@@ -171,7 +171,7 @@ class Reader:
             return self.all_because
         place = account, asset
         if place not in self._remembered:
-            if len(self._remembered) >= _MOST_REMEMBERED:
+            if len(self._remembered) >= _MAX_REMEMBERED:
                 self._remembered.clear()
             self._remembered[place] = self._because(account, asset)
         return self._remembered[place]
@@ -279,12 +279,12 @@ class Reader:
 
     def may_read_table(self, table: int) -> bool:
         """Return whether the reader may read a whole table."""
-        return self.reads_all or self._audience(table) is Tells.PUBLIC
+        return self.reads_all or self._audience(table) is Visibility.PUBLIC
 
     def may_read_row(self, table: int, key: bytes) -> bool:
         """Return whether the reader may read the row under a key."""
         tells = self._audience(table)
-        if self.reads_all or tells in (Tells.PUBLIC, Tells.NAMED):
+        if self.reads_all or tells in (Visibility.PUBLIC, Visibility.NAMED):
             return True
         if table == Table.LEDGER_LINKS and not self.is_guest and key[0] in (VoteRow.kind, Checkpoint.kind):
             return True  # Anybody may relay them, and they name no account or amount.
@@ -309,7 +309,7 @@ class Reader:
         allowed. The account determines which row is revealed, so nobody can enumerate the table in this way. A guest
         does not get even that row.
         """
-        if self.reads_all or self._audience(table) is Tells.PUBLIC:
+        if self.reads_all or self._audience(table) is Visibility.PUBLIC:
             return True
         if table == Table.OWNERS and not self.is_guest and self._books.read(Table.PARTIES, key) is not None:
             return True
@@ -320,7 +320,7 @@ class Reader:
         if table == Table.LOOKALIKES and not self.is_guest:
             row = self._books.row(Lookalike, beside)
             return row is not None and self.lists(row.owner)
-        return self._audience(table) is not Tells.NAMED and self.may_read_row(table, beside)
+        return self._audience(table) is not Visibility.NAMED and self.may_read_row(table, beside)
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
         """Raise NotEntitled unless the reader may have all these row proofs.
@@ -400,11 +400,11 @@ class Reader:
         is_validator = validators_in_force(state, U64_MAX).signer_index(self.key) is not None
         return is_validator or is_reader(self._books, self.key)
 
-    def _audience(self, table: int) -> Tells | Keyed:
+    def _audience(self, table: int) -> Visibility | Keyed:
         if self.is_guest and table == Table.PARTIES:
             return Keyed((0,))  # A proof would show the whole entry.
-        if self.is_guest and TABLES[table] is Tells.PUBLIC and table not in GUEST_TABLES:
-            return Tells.ALL
+        if self.is_guest and TABLES[table] is Visibility.PUBLIC and table not in GUEST_TABLES:
+            return Visibility.ALL
         return TABLES[table]
 
     def _all_because(self, state: Readable) -> str:
@@ -458,7 +458,7 @@ class Reader:
         return account.hex()[:16] if row is None else row.name
 
 
-class Tells(Enum):
+class Visibility(Enum):
     """Who may read some data in a closed network, besides the readers with full access."""
 
     PUBLIC = "to everybody"
@@ -467,37 +467,37 @@ class Tells(Enum):
     ALL = "to nobody else: it is about everybody at once"
 
 
-QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
+QUERIES: Final[Mapping[str, Visibility]] = MappingProxyType(
     {
-        "status": Tells.PUBLIC,
-        "current": Tells.PUBLIC,
-        "holdings": Tells.OWN,
-        "holders": Tells.OWN,
-        "assets": Tells.PUBLIC,
-        "party": Tells.PUBLIC,
-        "block": Tells.PUBLIC,  # a header and hashes; its receipts go to those who may read everything
-        "batch": Tells.ALL,
-        "block_parts": Tells.ALL,
-        "transactions": Tells.OWN,  # and whatever one can name
-        "lookup": Tells.NAMED,
-        "simulate": Tells.NAMED,  # with valid signatures
-        "rehearse": Tells.NAMED,  # likewise
-        "check": Tells.OWN,  # and to a venue about the accounts that have authorised it
-        "row": Tells.OWN,
-        "proofs": Tells.OWN,
-        "rows": Tells.OWN,
-        "index": Tells.PUBLIC,  # where it listens; it asks ``Reader`` itself
-        "head": Tells.PUBLIC,
-        "forks": Tells.PUBLIC,  # the identifiers of dropped items go to readers with full access
-        "supply": Tells.PUBLIC,
-        "storage": Tells.PUBLIC,
-        "turns": Tells.PUBLIC,
-        "snapshot": Tells.ALL,
-        "view": Tells.OWN,  # as each view declares
-        "recent": Tells.OWN,
-        "log": Tells.OWN,  # and to the writers and readers of the channel
-        "several": Tells.OWN,  # as each of its queries
-        "priority_reads": Tells.OWN,
+        "status": Visibility.PUBLIC,
+        "current": Visibility.PUBLIC,
+        "holdings": Visibility.OWN,
+        "holders": Visibility.OWN,
+        "assets": Visibility.PUBLIC,
+        "party": Visibility.PUBLIC,
+        "block": Visibility.PUBLIC,  # a header and hashes; its receipts go to those who may read everything
+        "batch": Visibility.ALL,
+        "block_parts": Visibility.ALL,
+        "transactions": Visibility.OWN,  # and whatever one can name
+        "lookup": Visibility.NAMED,
+        "simulate": Visibility.NAMED,  # with valid signatures
+        "rehearse": Visibility.NAMED,  # likewise
+        "check": Visibility.OWN,  # and to a venue about the accounts that have authorised it
+        "row": Visibility.OWN,
+        "proofs": Visibility.OWN,
+        "rows": Visibility.OWN,
+        "index": Visibility.PUBLIC,  # where it listens; it asks ``Reader`` itself
+        "head": Visibility.PUBLIC,
+        "forks": Visibility.PUBLIC,  # the identifiers of dropped items go to readers with full access
+        "supply": Visibility.PUBLIC,
+        "storage": Visibility.PUBLIC,
+        "turns": Visibility.PUBLIC,
+        "snapshot": Visibility.ALL,
+        "view": Visibility.OWN,  # as each view declares
+        "recent": Visibility.OWN,
+        "log": Visibility.OWN,  # and to the writers and readers of the channel
+        "several": Visibility.OWN,  # as each of its queries
+        "priority_reads": Visibility.OWN,
     }
 )
 """Maps each kind of query to the readers that get an answer in a closed network."""
@@ -514,72 +514,72 @@ class Keyed:
     of_asset: bool = False
 
 
-TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
+TABLES: Final[Mapping[int, Visibility | Keyed]] = MappingProxyType(
     {
-        Table.PARAMETERS: Tells.PUBLIC,
+        Table.PARAMETERS: Visibility.PUBLIC,
         Table.ACCOUNTS: Keyed((0,)),
-        Table.ASSETS: Tells.PUBLIC,
+        Table.ASSETS: Visibility.PUBLIC,
         Table.HOLDINGS: Keyed((16,), of_asset=True),
         Table.LOCKS: Keyed((16, 48), of_asset=True),
-        Table.REGISTERS: Tells.PUBLIC,
-        Table.PARTIES: Tells.NAMED,
-        Table.VALIDATORS: Tells.PUBLIC,
-        Table.REPLAY: Tells.NAMED,
+        Table.REGISTERS: Visibility.PUBLIC,
+        Table.PARTIES: Visibility.NAMED,
+        Table.VALIDATORS: Visibility.PUBLIC,
+        Table.REPLAY: Visibility.NAMED,
         Table.NATIVE: Keyed((0,)),
-        Table.STAKES: Tells.PUBLIC,
-        Table.STAKED: Tells.PUBLIC,
-        Table.ENGINE: Tells.PUBLIC,
-        Table.EVIDENCE: Tells.PUBLIC,
-        Table.FINALITY: Tells.PUBLIC,
+        Table.STAKES: Visibility.PUBLIC,
+        Table.STAKED: Visibility.PUBLIC,
+        Table.ENGINE: Visibility.PUBLIC,
+        Table.EVIDENCE: Visibility.PUBLIC,
+        Table.FINALITY: Visibility.PUBLIC,
         Table.ENCUMBRANCES: Keyed((16,), of_asset=True),
-        Table.DUE: Tells.ALL,
+        Table.DUE: Visibility.ALL,
         Table.OWNERS: Keyed((0,)),
         Table.PARTY_ACCOUNTS: Keyed((0, 32)),
-        Table.BENEFICIARIES: Tells.ALL,
-        Table.PERMISSIONS: Tells.PUBLIC,
-        Table.INSTRUMENTS: Tells.PUBLIC,
-        Table.LOOKALIKES: Tells.NAMED,
-        Table.ACCREDITATIONS: Tells.PUBLIC,
-        Table.VENUES: Tells.PUBLIC,
-        Table.HOLDER_RULES: Tells.PUBLIC,
-        Table.HOLDER_SUMS: Tells.ALL,
+        Table.BENEFICIARIES: Visibility.ALL,
+        Table.PERMISSIONS: Visibility.PUBLIC,
+        Table.INSTRUMENTS: Visibility.PUBLIC,
+        Table.LOOKALIKES: Visibility.NAMED,
+        Table.ACCREDITATIONS: Visibility.PUBLIC,
+        Table.VENUES: Visibility.PUBLIC,
+        Table.HOLDER_RULES: Visibility.PUBLIC,
+        Table.HOLDER_SUMS: Visibility.ALL,
         Table.CLAIMS: Keyed((0, 48)),
-        Table.TRUSTED: Tells.PUBLIC,
-        Table.CALENDARS: Tells.PUBLIC,
-        Table.INSTRUCTIONS: Tells.ALL,
-        Table.LEGS: Tells.ALL,
+        Table.TRUSTED: Visibility.PUBLIC,
+        Table.CALENDARS: Visibility.PUBLIC,
+        Table.INSTRUCTIONS: Visibility.ALL,
+        Table.LEGS: Visibility.ALL,
         Table.AFFIRMATIONS: Keyed((32,)),
-        Table.MATCHING: Tells.ALL,
-        Table.OFFERS: Tells.NAMED,  # whoever is given the identifier may take it
-        Table.LINKS: Tells.PUBLIC,
-        Table.FLOWS: Tells.PUBLIC,
-        Table.CROSSINGS: Tells.ALL,
-        Table.MONIES: Tells.PUBLIC,
-        Table.ATTESTATIONS: Tells.PUBLIC,
-        Table.PAYMENTS: Tells.ALL,
-        Table.PAYMENT_QUEUE: Tells.ALL,
-        Table.STATEMENTS: Tells.PUBLIC,
-        Table.ORDERS: Tells.ALL,
+        Table.MATCHING: Visibility.ALL,
+        Table.OFFERS: Visibility.NAMED,  # whoever is given the identifier may take it
+        Table.LINKS: Visibility.PUBLIC,
+        Table.FLOWS: Visibility.PUBLIC,
+        Table.CROSSINGS: Visibility.ALL,
+        Table.MONIES: Visibility.PUBLIC,
+        Table.ATTESTATIONS: Visibility.PUBLIC,
+        Table.PAYMENTS: Visibility.ALL,
+        Table.PAYMENT_QUEUE: Visibility.ALL,
+        Table.STATEMENTS: Visibility.PUBLIC,
+        Table.ORDERS: Visibility.ALL,
         Table.ORDERS_OVER: Keyed((0,)),
-        Table.ESCROWS: Tells.ALL,
-        Table.GOVERNANCE: Tells.PUBLIC,
-        Table.RULES: Tells.PUBLIC,
-        Table.CAPACITY: Tells.PUBLIC,
-        Table.CORPORATE_ACTIONS: Tells.ALL,
-        Table.CONTRACTS: Tells.ALL,
-        Table.NETTING: Tells.ALL,
-        Table.REPOS: Tells.ALL,
-        Table.CREDIT: Tells.ALL,
-        Table.FAILS: Tells.ALL,
-        Table.DRAFTS: Tells.ALL,
-        Table.RECOVERY: Tells.ALL,
-        Table.ORDER_BOOKS: Tells.ALL,
-        Table.ISSUER_SERVICES: Tells.ALL,
+        Table.ESCROWS: Visibility.ALL,
+        Table.GOVERNANCE: Visibility.PUBLIC,
+        Table.RULES: Visibility.PUBLIC,
+        Table.CAPACITY: Visibility.PUBLIC,
+        Table.CORPORATE_ACTIONS: Visibility.ALL,
+        Table.CONTRACTS: Visibility.ALL,
+        Table.NETTING: Visibility.ALL,
+        Table.REPOS: Visibility.ALL,
+        Table.CREDIT: Visibility.ALL,
+        Table.FAILS: Visibility.ALL,
+        Table.DRAFTS: Visibility.ALL,
+        Table.RECOVERY: Visibility.ALL,
+        Table.ORDER_BOOKS: Visibility.ALL,
+        Table.ISSUER_SERVICES: Visibility.ALL,
         Table.PROGRAMS: Keyed((1,)),
-        Table.LEDGER_LINKS: Tells.ALL,
-        Table.NOTES: Tells.ALL,
-        Table.OBLIGATIONS: Tells.ALL,
-        Table.SHARED: Tells.ALL,
+        Table.LEDGER_LINKS: Visibility.ALL,
+        Table.NOTES: Visibility.ALL,
+        Table.OBLIGATIONS: Visibility.ALL,
+        Table.SHARED: Visibility.ALL,
     }
 )
 """The audience of each table's rows. A table marked ALL is read through views, which filter each line."""

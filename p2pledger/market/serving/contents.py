@@ -13,7 +13,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.schema.fields import Account, AssetName
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record, SchemaFields
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, SchemaFields
 
 
 def concerns(reader: Reader, data: bytes) -> bool:
@@ -57,9 +57,9 @@ def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:
     return row if is_opened and has_secret and reader.may_read(row.account) else None
 
 
-def named_together(form: SchemaFields, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
+def named_together(schema: SchemaFields, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
     """Yield the accounts and assets that a record names together, then those of each nested record, such as a leg."""
-    named = [(item, getattr(record, item.name)) for item in form]
+    named = [(item, getattr(record, item.name)) for item in schema]
     yield (
         [value for item, value in named if isinstance(item, Account) and value],
         [value for item, value in named if isinstance(item, AssetName) and value],

@@ -324,10 +324,10 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
     height, cost_us = state.final_height, 0
     fixed = _Fixed(height, state.final_version)
     parts: list[Callable[[], answers.Reply]] = []
-    for asked in query.arguments:
-        match asked:
+    for requested in query.arguments:
+        match requested:
             case ("party", (_,) as arguments) | ("rows", (_, _, 1) as arguments):
-                parts.append(partial(_about, fixed, Query(0, str(asked[0]), tuple(arguments)), reader))
+                parts.append(partial(_about, fixed, Query(0, str(requested[0]), tuple(arguments)), reader))
                 cost_us += _SMALL_QUERY_US
             case ("view", (name, _) as arguments) if name in answers.SMALL_VIEWS:
                 parts.append(_view(state, Fields(arguments, what="query view", count=2), reader))

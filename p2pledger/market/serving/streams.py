@@ -14,7 +14,7 @@ from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.history.execution_streams import ACCOUNT_STREAMS, account_stream, label_of, streams_of
 from p2pledger.market.history.in_core import events_in_core
 from p2pledger.market.history.packed import views_of
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.blocks import Header
 
@@ -41,7 +41,7 @@ def streams(
     if (rest := events_in_core(header, before, outcome, (), {})) is not None:  # Plain transfers make no executions.
         found = views_of(rest.journal.packed(header.height, {}, b""))["executions"]
     else:
-        found = streams_of(after, executions_of(before, after, header.time_ms, told(outcome, batches)))
+        found = streams_of(after, executions_of(before, after, header.time_ms, reported_items(outcome, batches)))
     return {
         stream: [(*entry, *label(entry[_BOOK])) for entry in entries]
         for stream, entries in found.items()

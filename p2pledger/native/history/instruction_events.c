@@ -75,8 +75,8 @@ static int add_instruction(struct p2l_events *events, const uint8_t key[32], uin
     for (int i = 0; i < participants; i++)
         accounts[count++] = said[i].account;
     for (int i = 0; i < leg_count; i++) {
-        accounts[count++] = legs[i].giver;
-        accounts[count++] = legs[i].taker;
+        accounts[count++] = legs[i].deliverer;
+        accounts[count++] = legs[i].receiver;
     }
     for (int i = 0; i < count; i++) {
         int earlier = 0;

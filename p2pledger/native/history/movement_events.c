@@ -54,7 +54,7 @@ static uint64_t party_bit(struct deal *deal, const struct p2l_state *state, cons
 static int classify(struct deal *deal, const struct p2l_state *state, const uint8_t *venue)
 {
     const int count = deal->count;
-    uint64_t giver[MAX_LEGS], taker[MAX_LEGS], givers = 0, traders = 0, of_venue = 0;
+    uint64_t deliverer[MAX_LEGS], receiver[MAX_LEGS], deliverers = 0, traders = 0, of_venue = 0;
     uint64_t giving[2] = {0}, taking[2] = {0}; /* securities and money, without fees and internal transfers */
     int pays[MAX_LEGS], has_labels = 0;
     deal->party_count = 0;
@@ -62,38 +62,38 @@ static int classify(struct deal *deal, const struct p2l_state *state, const uint
     if (venue != NULL && (of_venue = party_bit(deal, state, venue)) == 0)
         return 0;
     for (int i = 0; i < count; i++) {
-        giver[i] = party_bit(deal, state, deal->legs[i].giver);
-        taker[i] = party_bit(deal, state, deal->legs[i].taker);
-        if (giver[i] == 0 || taker[i] == 0 || (pays[i] = p2l_is_money(state, deal->legs[i].asset)) < 0)
+        deliverer[i] = party_bit(deal, state, deal->legs[i].deliverer);
+        receiver[i] = party_bit(deal, state, deal->legs[i].receiver);
+        if (deliverer[i] == 0 || receiver[i] == 0 || (pays[i] = p2l_is_money(state, deal->legs[i].asset)) < 0)
             return 0;
-        givers |= giver[i];
+        deliverers |= deliverer[i];
         has_labels |= deal->legs[i].is_charge;
     }
     for (int i = 0; i < count; i++)
-        traders |= taker[i] & givers ? giver[i] : 0;
+        traders |= receiver[i] & deliverers ? deliverer[i] : 0;
     for (int i = 0; i < count; i++) {
-        int is_fee = pays[i] && giver[i] != taker[i] &&
-                     ((giver[i] | taker[i]) & of_venue || (giver[i] & traders && !(taker[i] & givers)));
+        int is_fee = pays[i] && deliverer[i] != receiver[i] &&
+                     ((deliverer[i] | receiver[i]) & of_venue || (deliverer[i] & traders && !(receiver[i] & deliverers)));
         for (int other = 0; is_fee && other < count; other++)
-            is_fee = pays[other] || taker[other] != giver[i] || giver[other] != taker[i];
-        if (has_labels ? deal->legs[i].is_charge && giver[i] != taker[i] : is_fee) {
+            is_fee = pays[other] || receiver[other] != deliverer[i] || deliverer[other] != receiver[i];
+        if (has_labels ? deal->legs[i].is_charge && deliverer[i] != receiver[i] : is_fee) {
             deal->fees |= UINT32_C(1) << i;
-        } else if (giver[i] != taker[i]) {
-            giving[pays[i]] |= giver[i];
-            taking[pays[i]] |= taker[i];
+        } else if (deliverer[i] != receiver[i]) {
+            giving[pays[i]] |= deliverer[i];
+            taking[pays[i]] |= receiver[i];
         }
     }
     for (int i = 0; i < count; i++) {
         const char **causes = deal->causes[i];
         const uint8_t *returned = deal->legs[i].asset;
         for (int other = 0; other < count; other++)
-            if (!(deal->fees >> other & 1) && giver[other] == taker[i] && taker[other] == giver[i])
+            if (!(deal->fees >> other & 1) && deliverer[other] == receiver[i] && receiver[other] == deliverer[i])
                 returned = deal->legs[other].asset;
-        if (giver[i] == taker[i]) {
+        if (deliverer[i] == receiver[i]) {
             causes[0] = causes[1] = "internal_transfer";
         } else if (deal->fees >> i & 1) {
             causes[0] = causes[1] = "fee";
-        } else if (giver[i] & taking[!pays[i]] || taker[i] & giving[!pays[i]]) {
+        } else if (deliverer[i] & taking[!pays[i]] || receiver[i] & giving[!pays[i]]) {
             causes[pays[i]] = "trade_sale";
             causes[!pays[i]] = "trade_purchase";
         } else if (memcmp(returned, deal->legs[i].asset, 16) != 0) {
@@ -133,7 +133,7 @@ static void add_transfers(struct p2l_events *events, struct p2l_move *moves, siz
         if (move->operation == TRANSFER) {
             if (deal.count == MAX_LEGS || move->reported != NULL || p2l_move_stays(move))
                 return;
-            deal.legs[deal.count] = (struct p2l_leg){.giver = move->source, .taker = move->target, .asset = move->asset};
+            deal.legs[deal.count] = (struct p2l_leg){.deliverer = move->source, .receiver = move->target, .asset = move->asset};
             transfers[deal.count++] = move;
         }
     if (!classify(&deal, events->after, NULL))
@@ -204,11 +204,12 @@ static struct p2l_span receiver_of(const struct deal *deal, const struct p2l_mov
         const uint8_t *found = NULL;
         for (int i = 0; i < deal->count; i++) {
             const struct p2l_leg *leg = &deal->legs[i];
-            if ((deal->fees >> i & 1) != is_fee || !is_same(leg->giver, move->source) || memcmp(leg->asset, move->asset, 16) != 0)
+            if ((deal->fees >> i & 1) != is_fee || !is_same(leg->deliverer, move->source) ||
+                memcmp(leg->asset, move->asset, 16) != 0)
                 continue;
-            if (found != NULL && !is_same(found, leg->taker))
+            if (found != NULL && !is_same(found, leg->receiver))
                 return p2l_word("");
-            found = leg->taker;
+            found = leg->receiver;
         }
         if (found != NULL)
             return (struct p2l_span){found, 32};
@@ -234,8 +235,9 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
         const struct p2l_span receiver = receiver_of(deal, move);
         p2l_event_cause(&event, "settlement_reservation", reference, p2l_word(""), NULL, &receiver);
     } else {
-        while (at < deal->count && !(is_same(deal->legs[at].giver, move->source) && is_same(deal->legs[at].taker, move->target) &&
-                                     memcmp(deal->legs[at].asset, move->asset, 16) == 0))
+        while (at < deal->count &&
+               !(is_same(deal->legs[at].deliverer, move->source) && is_same(deal->legs[at].receiver, move->target) &&
+                 memcmp(deal->legs[at].asset, move->asset, 16) == 0))
             at++;
         if (at == deal->count)
             return;

@@ -51,11 +51,11 @@ int p2l_asset_count(struct p2l_asset *asset, struct p2l_conditions *conditions, 
                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount,
                     struct p2l_rule *rule)
 {
-    const uint8_t *giver = NULL, *taker = NULL;
+    const uint8_t *deliverer = NULL, *receiver = NULL;
     if (!(asset->flags & ASSET_HOLDERS))
         return P2L_REASON_OK;
-    if (p2l_asset_rules(asset, conditions) == NULL || (source != NULL && !p2l_beneficial_owner_of(state, source, &giver)) ||
-        (target != NULL && !p2l_beneficial_owner_of(state, target, &taker)))
+    if (p2l_asset_rules(asset, conditions) == NULL || (source != NULL && !p2l_beneficial_owner_of(state, source, &deliverer)) ||
+        (target != NULL && !p2l_beneficial_owner_of(state, target, &receiver)))
         return P2L_UNDECIDED;
-    return p2l_holders_move(conditions, &asset->rules, books, state, giver, taker, amount, rule);
+    return p2l_holders_move(conditions, &asset->rules, books, state, deliverer, receiver, amount, rule);
 }

@@ -52,7 +52,7 @@ static int is_charge(const struct ends *ends, const uint8_t *payer, const uint8_
 /* Whether one leg delivers a security and the other pays for it between the same accounts, as in most trades. */
 static int is_plain_exchange(const struct p2l_leg *legs, int count)
 {
-    return count == 2 && is_same(legs[0].giver, legs[1].taker) && is_same(legs[0].taker, legs[1].giver);
+    return count == 2 && is_same(legs[0].deliverer, legs[1].receiver) && is_same(legs[0].receiver, legs[1].deliverer);
 }
 
 int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const uint64_t *kinds, int count,
@@ -64,8 +64,8 @@ int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const
     if (is_plain_exchange(legs, count))
         return 1;
     for (int i = 0; i < count; i++) {
-        if (!p2l_holder_of(state, legs[i].giver, &ends.of[i][DELIVERER]) ||
-            !p2l_holder_of(state, legs[i].taker, &ends.of[i][RECEIVER]))
+        if (!p2l_holder_of(state, legs[i].deliverer, &ends.of[i][DELIVERER]) ||
+            !p2l_holder_of(state, legs[i].receiver, &ends.of[i][RECEIVER]))
             return 0;
         if (kinds[i] == KIND_MONEY)
             continue;
@@ -74,8 +74,8 @@ int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const
         is_within_firm &= is_same(first_firm, ends.of[i][DELIVERER]) && is_same(first_firm, ends.of[i][RECEIVER]);
     }
     for (int i = 0; is_within_firm && i < count; i++) {
-        ends.of[i][DELIVERER] = legs[i].giver;
-        ends.of[i][RECEIVER] = legs[i].taker;
+        ends.of[i][DELIVERER] = legs[i].deliverer;
+        ends.of[i][RECEIVER] = legs[i].receiver;
     }
     if (venue != NULL && !is_within_firm && !p2l_holder_of(state, venue, &venue))
         return 0;
@@ -107,9 +107,9 @@ static int find_proceeds(const struct p2l_leg *legs, int count, int at, const ui
     for (int i = 0; i < count; i++) {
         if ((legs[i].is_charge && i >= at) || !has_same_asset(&legs[i], &legs[at]))
             continue;
-        if (is_same(legs[i].giver, legs[at].giver))
+        if (is_same(legs[i].deliverer, legs[at].deliverer))
             spent += from_proceeds[i];
-        if (!is_same(legs[i].taker, legs[at].giver))
+        if (!is_same(legs[i].receiver, legs[at].deliverer))
             continue;
         if (received > UINT64_MAX - legs[i].amount)
             return 0;
@@ -152,7 +152,7 @@ int p2l_may_have_split_price(const struct p2l_leg *legs, int count, const uint8_
         uint64_t sums[2] = {0, 0}; /* of the principal legs and of the charges, in the money of this charge */
         for (int k = 0; k < count && legs[i].is_charge; k++) {
             uint64_t *sum = &sums[legs[k].is_charge];
-            if (!has_same_asset(&legs[k], &legs[i]) || (legs[k].is_charge && is_same(legs[k].taker, venue)))
+            if (!has_same_asset(&legs[k], &legs[i]) || (legs[k].is_charge && is_same(legs[k].receiver, venue)))
                 continue;
             if (*sum > UINT64_MAX - legs[k].amount)
                 return 1;

@@ -83,17 +83,18 @@ static int write_use(struct p2l_journal *journal, const struct use *use)
 static int limits_over(const struct p2l_state *state, const struct p2l_leg *leg, const uint8_t *venue, int by_firm,
                        uint8_t keys[LIMITS_MAX][P2L_CREDIT_KEY])
 {
-    const uint8_t *deliverers[2] = {leg->giver, leg->giver}, *receivers_firm = leg->taker;
+    const uint8_t *deliverers[2] = {leg->deliverer, leg->deliverer}, *receivers_firm = leg->receiver;
     int count = 0;
-    if (by_firm && !(p2l_holder_of(state, leg->giver, &deliverers[1]) && p2l_holder_of(state, leg->taker, &receivers_firm)))
+    if (by_firm &&
+        !(p2l_holder_of(state, leg->deliverer, &deliverers[1]) && p2l_holder_of(state, leg->receiver, &receivers_firm)))
         return 0;
     for (int i = 0; i < (memcmp(deliverers[0], deliverers[1], 32) == 0 ? 1 : 2); i++) {
         p2l_credit_key(keys[count++], LIMIT_CREDIT, deliverers[i], leg->asset, NULL);
         p2l_credit_key(keys[count++], LIMIT_VENUE, deliverers[i], leg->asset, venue);
-        p2l_credit_key(keys[count++], LIMIT_COUNTERPARTY, deliverers[i], leg->asset, leg->taker);
+        p2l_credit_key(keys[count++], LIMIT_COUNTERPARTY, deliverers[i], leg->asset, leg->receiver);
         if (i == 0)
-            p2l_credit_key(keys[count++], LIMIT_TRUST, leg->taker, leg->asset, NULL);
-        if (memcmp(receivers_firm, leg->taker, 32) != 0)
+            p2l_credit_key(keys[count++], LIMIT_TRUST, leg->receiver, leg->asset, NULL);
+        if (memcmp(receivers_firm, leg->receiver, 32) != 0)
             p2l_credit_key(keys[count++], LIMIT_COUNTERPARTY, deliverers[i], leg->asset, receivers_firm);
     }
     return count;
@@ -117,8 +118,8 @@ int p2l_has_counterparty_limit(const struct p2l_state *state, const struct p2l_l
 static int read_for(const struct p2l_state *state, unsigned kind, const struct p2l_instruction *row,
                     const struct p2l_leg *leg, struct p2l_credit *credit)
 {
-    return p2l_credit_read(state, kind, kind == LIMIT_TRUST ? leg->taker : leg->giver, leg->asset,
-                           kind == LIMIT_COUNTERPARTY ? leg->taker : row->by, credit);
+    return p2l_credit_read(state, kind, kind == LIMIT_TRUST ? leg->receiver : leg->deliverer, leg->asset,
+                           kind == LIMIT_COUNTERPARTY ? leg->receiver : row->by, credit);
 }
 
 /* The amount is available, so the sum has room. */
@@ -146,10 +147,10 @@ static int affirm_covered(struct p2l_journal *journal, struct p2l_instruction *r
         struct p2l_affirmation said;
         int agrees = is_covered[i];
         for (int k = 0; k < count && agrees; k++)
-            agrees = is_covered[k] || memcmp(legs[k].giver, legs[i].giver, 32) != 0;
+            agrees = is_covered[k] || memcmp(legs[k].deliverer, legs[i].deliverer, 32) != 0;
         if (!agrees)
             continue;
-        if (p2l_affirmation_read(journal->state, row->id, legs[i].giver, &said) != 1)
+        if (p2l_affirmation_read(journal->state, row->id, legs[i].deliverer, &said) != 1)
             return 0;
         if (said.affirmed)
             continue;
@@ -234,7 +235,7 @@ int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *
                 continue;
             if (!leg_fits(dealings, &limit, i, amount))
                 return 0;
-            if (kind == LIMIT_TRUST && p2l_affirmation_read(journal->state, row->id, legs[i].taker, &said) == 0)
+            if (kind == LIMIT_TRUST && p2l_affirmation_read(journal->state, row->id, legs[i].receiver, &said) == 0)
                 continue; /* the receiver has no say in this delivery, so it must not use its limit */
             if (!add_used(journal, &limit, amount))
                 return 0;
@@ -258,7 +259,7 @@ static int draw(struct p2l_dealings *dealings, const struct p2l_instruction *row
         return 0;
     position.units -= amount;
     return add_freed(journal, &position, amount) && p2l_credit_write_units(journal, &position) &&
-           p2l_give_back(dealings, leg->asset, leg->giver, (struct p2l_spot){BUCKET_COMMITTED, position.name}, amount,
+           p2l_give_back(dealings, leg->asset, leg->deliverer, (struct p2l_spot){BUCKET_COMMITTED, position.name}, amount,
                          operation);
 }
 

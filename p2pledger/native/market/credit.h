@@ -52,7 +52,7 @@ int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const u
 /* Whether a counterparty limit of its accounts or their firms covers a leg: 1, 0, or -1 if that cannot be read. */
 int p2l_has_counterparty_limit(const struct p2l_state *state, const struct p2l_leg *leg);
 
-/* A venue's trade was entered. Givers whose legs are all covered count as affirmed; the row is not written. */
+/* A venue's trade was entered. Deliverers whose legs are all covered count as affirmed; the row is not written. */
 int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *legs,
                         int count);
 /* A trade is matched, and its last affirmation may just have come. */

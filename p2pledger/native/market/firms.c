@@ -16,7 +16,7 @@ static int is_same(const uint8_t *one, const uint8_t *other)
 /* End 0 is the deliverer, and end 1 the receiver. */
 static const uint8_t *account_at(const struct p2l_leg *leg, int end)
 {
-    return end == 0 ? leg->giver : leg->taker;
+    return end == 0 ? leg->deliverer : leg->receiver;
 }
 
 static void set_account(struct p2l_leg_copies *copies, int leg, int end, const uint8_t *account)
@@ -186,8 +186,8 @@ static int replace_participants(struct p2l_journal *journal, struct p2l_instruct
     memcpy(new[count++].account, row->by, 32);
     memcpy(new[count++].account, row->counterparty, 32);
     for (int i = 0; i < leg_count; i++)
-        if (find_participant(new, count, legs[i].giver) < 0)
-            memcpy(new[count++].account, legs[i].giver, 32);
+        if (find_participant(new, count, legs[i].deliverer) < 0)
+            memcpy(new[count++].account, legs[i].deliverer, 32);
     for (int i = 0; i < old_count; i++) {
         const int at = find_participant(new, count, old[i].account);
         new[at < 0 ? AT_COUNTERPARTY : at].held |= old[i].held;
@@ -246,7 +246,7 @@ static int is_member(const struct p2l_state *state, struct p2l_span calendar, co
 static int has_same_limit(const struct p2l_state *state, const uint8_t *named, const struct p2l_leg *leg)
 {
     struct p2l_leg as_named = *leg;
-    as_named.giver = named;
+    as_named.deliverer = named;
     return !p2l_has_credit(state) || p2l_has_counterparty_limit(state, &as_named) == 0 ||
            p2l_has_counterparty_limit(state, leg) == 1;
 }
@@ -284,7 +284,8 @@ int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruct
             if (!leg->is_charge && end == 0 && !has_same_limit(state, named, leg))
                 return 0;
             if (!leg->is_charge && end == 0 && is_member(state, head->calendar, named) &&
-                !is_member(state, head->calendar, leg->giver) && !(compares_clients && p2l_customer_of(state, leg->giver) != NULL))
+                !is_member(state, head->calendar, leg->deliverer) &&
+                !(compares_clients && p2l_customer_of(state, leg->deliverer) != NULL))
                 return 0;
             has_same_legs[to] = 0;
             set_account(&chosen[to], numbers[to][i], end, account_at(leg, end));

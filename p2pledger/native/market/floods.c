@@ -91,7 +91,7 @@ static int note_wait(struct p2l_dealings *dealings, const struct p2l_leg *leg, u
     struct p2l_reader reader = {0};
     int exists;
 
-    p2l_queue_key_write(FAILS_HOLDING_QUEUE, leg->asset, leg->giver, key);
+    p2l_queue_key_write(FAILS_HOLDING_QUEUE, leg->asset, leg->deliverer, key);
     if ((exists = p2l_state_get(dealings->journal.state, FAILS, key, &row))) {
         reader = p2l_reader_over(row);
         if (row.size > ROW_MAX / 2 + KEY || !p2l_read_versioned(&reader, 1 + HOLDING_QUEUE_FIELDS) ||
@@ -138,14 +138,14 @@ static int list_under_holding(struct p2l_dealings *dealings, const struct p2l_in
     struct row_bytes out;
     uint64_t free_units, needed = 1;
 
-    if (!p2l_free_units_read(dealings, leg->asset, leg->giver, &free_units) || free_units == UINT64_MAX)
+    if (!p2l_free_units_read(dealings, leg->asset, leg->deliverer, &free_units) || free_units == UINT64_MAX)
         return 0;
-    memcpy(consent + 1, leg->giver, 32);
+    memcpy(consent + 1, leg->deliverer, 32);
     if (obstacle.is_frozen || !p2l_has_prefix(dealings->journal.state, FAILS, consent, sizeof consent))
         needed = leg->amount > free_units ? leg->amount : free_units + 1;
     write_seniority(row, rank + 1);
 
-    p2l_queue_key_write(FAILS_WAIT_BY_RANK, leg->asset, leg->giver, key);
+    p2l_queue_key_write(FAILS_WAIT_BY_RANK, leg->asset, leg->deliverer, key);
     memcpy(key + HOLDING_PREFIX, rank, KEY - HOLDING_PREFIX);
     begin_row(&out, 4);
     add_binary(&out, rank, RANK);
@@ -170,7 +170,7 @@ static int add_stopped_delivery(struct p2l_dealings *dealings, const uint8_t id[
     struct row_bytes out;
     uint64_t stopped;
 
-    p2l_queue_key_write(FAILS_STOPPED_TOTAL, leg->asset, leg->giver, key);
+    p2l_queue_key_write(FAILS_STOPPED_TOTAL, leg->asset, leg->deliverer, key);
     if (!p2l_stopped_units_read(dealings->journal.state, key, &stopped) || stopped > UINT64_MAX - units)
         return 0;
     p2l_store64(total + 8, stopped + units);
@@ -256,7 +256,7 @@ static int find_short_leg(struct p2l_dealings *dealings, const struct p2l_instru
     const struct p2l_leg *legs = funding->legs;
     uint64_t free_units;
     for (int i = 0; i < funding->count; i++) {
-        if (!p2l_free_units_read(dealings, legs[i].asset, legs[i].giver, &free_units))
+        if (!p2l_free_units_read(dealings, legs[i].asset, legs[i].deliverer, &free_units))
             return 0;
         if (free_units < legs[i].amount) {
             *short_leg = &legs[i];
@@ -286,7 +286,8 @@ static int list_deferred(struct p2l_dealings *dealings, const struct p2l_calenda
             return 0;
     }
     return (obstacle.unfunded == NULL || list_under_holding(dealings, row, obstacle, &entries)) &&
-           count_for_firm(dealings, row->id, obstacle.unfunded != NULL ? obstacle.unfunded->giver : row->by, &entries, spread_ms) &&
+           count_for_firm(dealings, row->id, obstacle.unfunded != NULL ? obstacle.unfunded->deliverer : row->by, &entries,
+                          spread_ms) &&
            put_queued_trade(dealings, row->id, &entries);
 }
 

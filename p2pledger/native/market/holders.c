@@ -28,53 +28,54 @@ static int refuse_by_limit(struct p2l_rule *rule, const struct p2l_holder_rules 
     return P2L_REASON_HOLDER_LIMIT;
 }
 
-/* Whether a holder may come to hold more, as `judge`. Sums: amount, promised; that of the taker has room for the amount. `giver`
- * is NULL for units that enter the register, which has room for them. `count`: how many hold, and how many more will. */
-static int check_taker(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
-                       const uint64_t *giver, const uint64_t taker[2], const uint64_t count[2], uint64_t amount,
+/* Whether a holder may come to hold more, as `judge`. Sums: amount, promised; that of the receiver has room for the amount.
+ * `deliverer` is NULL for units that enter the register, which has room for them. `count`: how many hold, and how many more will.
+ */
+static int check_receiver(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
+                       const uint64_t *deliverer, const uint64_t receiver[2], const uint64_t count[2], uint64_t amount,
                        struct p2l_rule *rule)
 {
-    const uint64_t whole = rules->issue_size != 0 ? rules->issue_size : rules->circulating + (giver == NULL ? amount : 0);
+    const uint64_t whole = rules->issue_size != 0 ? rules->issue_size : rules->circulating + (deliverer == NULL ? amount : 0);
     int reason;
     if (memcmp(holder, rules->issuer, 32) == 0)
         return P2L_REASON_OK;
     if ((reason = p2l_eligibility_check(conditions, rules, holder, rule)) != P2L_REASON_OK)
         return reason;
-    if (rules->most_holders != 0 && taker[0] == 0 && taker[1] == 0) {
-        uint64_t leaves = giver != NULL && giver[0] == amount && giver[1] == 0;
+    if (rules->most_holders != 0 && receiver[0] == 0 && receiver[1] == 0) {
+        uint64_t leaves = deliverer != NULL && deliverer[0] == amount && deliverer[1] == 0;
         if (count[0] + count[1] + 1 - leaves > rules->most_holders)
             return refuse_by_limit(rule, rules, rules->most_holders, " holders");
     }
-    if (rules->most_share_ppm != 0 && exceeds(taker[0] + taker[1] + amount, rules->most_share_ppm, whole))
+    if (rules->most_share_ppm != 0 && exceeds(receiver[0] + receiver[1] + amount, rules->most_share_ppm, whole))
         return refuse_by_limit(rule, rules, rules->most_share_ppm, " ppm");
     return P2L_REASON_OK;
 }
 
 int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
-                     const struct p2l_state *state, const uint8_t *giver, const uint8_t *taker, uint64_t amount,
+                     const struct p2l_state *state, const uint8_t *deliverer, const uint8_t *receiver, uint64_t amount,
                      struct p2l_rule *rule)
 {
     struct p2l_books_row *from = NULL, *to = NULL, *counts;
     int reason;
 
-    if (giver != NULL && taker != NULL && memcmp(giver, taker, 32) == 0)
+    if (deliverer != NULL && receiver != NULL && memcmp(deliverer, receiver, 32) == 0)
         return P2L_REASON_OK;
     if (!p2l_books_reserve(books, 3) ||
         (counts = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, NOBODY))) == NULL)
         return P2L_UNDECIDED;
-    if (giver != NULL) {
-        from = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, giver));
-        /* No state that grew by the rules has a giver who is not counted. */
+    if (deliverer != NULL) {
+        from = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, deliverer));
+        /* No state that grew by the rules has a deliverer who is not counted. */
         if (from == NULL || from->amounts[0] < amount || counts->amounts[0] == 0)
             return P2L_UNDECIDED;
     }
-    if (taker != NULL) {
-        to = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, taker));
+    if (receiver != NULL) {
+        to = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, receiver));
         if (to == NULL || to->amounts[0] + to->amounts[1] > UINT64_MAX - amount ||
             (is_coming(to->amounts) && counts->amounts[1] == 0))
             return P2L_UNDECIDED;
-        reason = check_taker(conditions, rules, taker, from != NULL ? from->amounts : NULL, to->amounts, counts->amounts, amount,
-                             rule);
+        reason = check_receiver(conditions, rules, receiver, from != NULL ? from->amounts : NULL, to->amounts, counts->amounts,
+                                amount, rule);
         if (reason != P2L_REASON_OK)
             return reason;
     }
@@ -126,7 +127,7 @@ int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_hold
     if (!p2l_beneficial_owner_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
         amount > room || sum->amounts[1] > room - amount)
         return 0;
-    if (check_taker(conditions, rules, holder, STAYS, sum->amounts, counts->amounts, amount, NULL) != P2L_REASON_OK)
+    if (check_receiver(conditions, rules, holder, STAYS, sum->amounts, counts->amounts, amount, NULL) != P2L_REASON_OK)
         return 0;
     set_promised(books, sum, counts, sum->amounts[1] + amount);
     return 1;
@@ -144,7 +145,7 @@ int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder
     if (rules->most_share_ppm != 0 && memcmp(holder, rules->issuer, 32) != 0 &&
         sum->amounts[0] + sum->amounts[1] > UINT64_MAX - amount)
         return 0;
-    return check_taker(conditions, rules, holder, UNKNOWN, sum->amounts, counts->amounts, amount, rule) == P2L_REASON_OK;
+    return check_receiver(conditions, rules, holder, UNKNOWN, sum->amounts, counts->amounts, amount, rule) == P2L_REASON_OK;
 }
 
 int p2l_holders_count_newcomer(const struct p2l_holder_rules *rules, struct p2l_books *books, const struct p2l_state *state,

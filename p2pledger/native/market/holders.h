@@ -9,11 +9,11 @@
 /* Most notes that one movement makes in the books. */
 enum { P2L_HOLDERS_NOTES = 3 };
 
-/* Counts units that go from one holder to another, if the rules of their asset let the taker hold them. One of the two is NULL
+/* Counts units that go from one holder to another, if the rules of their asset let the receiver hold them. One of the two is NULL
  * where units enter or leave the register. Returns P2L_REASON_OK; or, with nothing changed, the reason of a refusal or
  * P2L_UNDECIDED, as where memory runs out. Rows of the books may move. */
 int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,
-                     const struct p2l_state *state, const uint8_t *giver, const uint8_t *taker, uint64_t amount,
+                     const struct p2l_state *state, const uint8_t *deliverer, const uint8_t *receiver, uint64_t amount,
                      struct p2l_rule *rule);
 
 /* Counts units that a netting cycle will bring an account, if the rules allow that, or withdraws them again: 1; else 0, and

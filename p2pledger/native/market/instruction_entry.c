@@ -127,11 +127,11 @@ static int add_participant(struct p2l_journal *journal, struct p2l_instruction *
 }
 
 /* Adds who gives a leg. It has affirmed if the instruction is from a venue that it has authorised. */
-static int add_giver(struct p2l_journal *journal, struct p2l_instruction *row, const uint8_t *giver, int from_venue)
+static int add_deliverer(struct p2l_journal *journal, struct p2l_instruction *row, const uint8_t *deliverer, int from_venue)
 {
     struct p2l_affirmation said;
-    const int found = from_venue ? p2l_affirmation_read(journal->state, row->by, giver, &said) : 0;
-    return found >= 0 && add_participant(journal, row, giver, found && said.affirmed);
+    const int found = from_venue ? p2l_affirmation_read(journal->state, row->by, deliverer, &said) : 0;
+    return found >= 0 && add_participant(journal, row, deliverer, found && said.affirmed);
 }
 
 static int exists(const struct p2l_state *state, unsigned table, const uint8_t *key)
@@ -144,8 +144,9 @@ static int exists(const struct p2l_state *state, unsigned table, const uint8_t *
 static int check_leg(struct p2l_dealings *dealings, const struct p2l_leg *leg, uint32_t index, int from_venue, uint64_t *kind)
 {
     const struct p2l_state *state = dealings->journal.state;
-    const uint8_t *const sides[2] = {leg->giver, leg->taker};
-    const int is_same = from_venue ? p2l_same_party(state, leg->giver, leg->taker) : memcmp(leg->giver, leg->taker, 32) == 0;
+    const uint8_t *const sides[2] = {leg->deliverer, leg->receiver};
+    const int is_same =
+        from_venue ? p2l_same_party(state, leg->deliverer, leg->receiver) : memcmp(leg->deliverer, leg->receiver, 32) == 0;
     if (leg->amount == 0)
         return p2l_decline_leg(&dealings->rule, P2L_REASON_ZERO_AMOUNT, index);
     if (is_same != 0)
@@ -174,7 +175,7 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
         if (!p2l_leg_read(&reader, leg) || !check_leg(dealings, leg, i, from_venue, &kinds[i]) ||
             (kinds[i] == KIND_SECURITY && (!has_present_units(journal->state, leg->asset, row->trade_day) ||
                                            (from_venue && p2l_venue_is_on(dealings->conditions, row->by, leg->asset) != 1))) ||
-            !add_giver(journal, row, leg->giver, from_venue))
+            !add_deliverer(journal, row, leg->deliverer, from_venue))
             return 0;
         p2l_digest_add(row->legs_digest, leg);
     }
@@ -329,10 +330,10 @@ static int sells(const struct p2l_state *state, const struct p2l_instruction *ro
         if (kinds[i] != KIND_MONEY || legs[i].is_charge)
             continue;
         if (row->firms_size > 0)
-            return p2l_firms_are_same(state, by, legs[i].taker);
-        if ((found = p2l_same_party(state, by, legs[i].taker)) != 0 || p2l_customer_of(state, legs[i].taker) == NULL)
+            return p2l_firms_are_same(state, by, legs[i].receiver);
+        if ((found = p2l_same_party(state, by, legs[i].receiver)) != 0 || p2l_customer_of(state, legs[i].receiver) == NULL)
             return found;
-        if (!p2l_holder_of(state, legs[i].taker, &broker) || (found = p2l_same_party(state, by, legs[i].giver)) < 0)
+        if (!p2l_holder_of(state, legs[i].receiver, &broker) || (found = p2l_same_party(state, by, legs[i].deliverer)) < 0)
             return -1;
         return found ? 0 : p2l_same_party(state, by, broker);
     }
@@ -429,7 +430,7 @@ static int is_able_to_trade(const struct p2l_dealings *dealings, const struct p2
 {
     const struct p2l_state *state = dealings->journal.state;
     for (int i = 0; i < count; i++)
-        if (!may_trade(state, legs[i].giver) || !may_trade(state, legs[i].taker))
+        if (!may_trade(state, legs[i].deliverer) || !may_trade(state, legs[i].receiver))
             return 0;
     return may_trade(state, row->by) && !p2l_names_defaulter(dealings, row);
 }
@@ -537,7 +538,7 @@ static int firm_may_have_sent(const struct p2l_dealings *dealings, const struct 
         if (!p2l_leg_read(&reader, &leg))
             return 1;
         for (int end = 0; end < 2; end++) {
-            const uint8_t *account = end ? leg.taker : leg.giver, *holder;
+            const uint8_t *account = end ? leg.receiver : leg.deliverer, *holder;
             if (memcmp(account, row->by, 32) == 0 || memcmp(account, row->counterparty, 32) == 0)
                 continue;
             if (!p2l_holder_of(state, account, &holder) ||
@@ -737,8 +738,8 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
         return 1;
     /* Python looks for expelled parties in all legs before it checks anything but the permissions. */
     for (uint32_t i = 0; i < operation->there && dealings->rule.reason != P2L_REASON_OK; i++)
-        if (!p2l_leg_read(&reader, &leg) || (exists(state, ACCOUNTS, leg.giver) && !may_trade(state, leg.giver)) ||
-            (exists(state, ACCOUNTS, leg.taker) && !may_trade(state, leg.taker)))
+        if (!p2l_leg_read(&reader, &leg) || (exists(state, ACCOUNTS, leg.deliverer) && !may_trade(state, leg.deliverer)) ||
+            (exists(state, ACCOUNTS, leg.receiver) && !may_trade(state, leg.receiver)))
             dealings->rule.reason = P2L_REASON_OK;
     return 0;
 }
@@ -820,8 +821,8 @@ static int decline_digest(struct p2l_dealings *dealings, const struct p2l_instru
         return 0; /* It may be the digest of a side. */
     p2l_digest_begin(row, digest);
     for (int i = 0; i < count; i++) {
-        if (p2l_same_party(state, operation->account, legs[i].giver) != 1 &&
-            p2l_same_party(state, operation->account, legs[i].taker) != 1)
+        if (p2l_same_party(state, operation->account, legs[i].deliverer) != 1 &&
+            p2l_same_party(state, operation->account, legs[i].receiver) != 1)
             return 0;
         p2l_digest_add(digest, &legs[i]);
     }

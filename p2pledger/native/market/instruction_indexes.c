@@ -264,8 +264,8 @@ static int note_open_leg(struct update *update, const struct p2l_state *state, c
                          int is_listed, int adds)
 {
     struct p2l_leg leg;
-    return p2l_leg_decode(row, &leg) && note(update, INDEX_OPEN_INSTRUCTIONS, leg.giver, id, adds) &&
-           note(update, INDEX_OPEN_INSTRUCTIONS, leg.taker, id, adds) &&
+    return p2l_leg_decode(row, &leg) && note(update, INDEX_OPEN_INSTRUCTIONS, leg.deliverer, id, adds) &&
+           note(update, INDEX_OPEN_INSTRUCTIONS, leg.receiver, id, adds) &&
            (!is_listed || note_security(update, state, INDEX_INSTRUCTIONS_BY_ASSET, leg.asset, id, adds));
 }
 

@@ -456,7 +456,7 @@ int p2l_instruction_due(struct p2l_journal *journal, struct p2l_instruction *row
 static int read_fields(struct p2l_reader *reader, struct p2l_leg *leg)
 {
     size_t start = reader->position;
-    if (!p2l_read_bytes(reader, 32, &leg->giver) || !p2l_read_bytes(reader, 32, &leg->taker) ||
+    if (!p2l_read_bytes(reader, 32, &leg->deliverer) || !p2l_read_bytes(reader, 32, &leg->receiver) ||
         !p2l_read_bytes(reader, 16, &leg->asset) || !p2l_read_uint(reader, &leg->amount))
         return 0;
     leg->fields = (struct p2l_span){reader->data + start, reader->position - start};

@@ -107,7 +107,7 @@ int p2l_instruction_due(struct p2l_journal *journal, struct p2l_instruction *row
 
 enum { P2L_LEG_SIDES = 34 + 34 + 18, P2L_LEG_MAX = P2L_LEG_SIDES + 9 };
 struct p2l_leg {
-    const uint8_t *giver, *taker, *asset;
+    const uint8_t *deliverer, *receiver, *asset;
     uint64_t amount;
     struct p2l_span fields; /* these, as they are written: the first P2L_LEG_SIDES bytes say who gives whom what */
     int is_charge;          /* 0 in an operation, which has no labels */

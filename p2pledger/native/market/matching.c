@@ -195,7 +195,8 @@ static uint8_t *write_accounts(uint8_t *out, const struct p2l_leg *legs, const s
     memset(out, 0, (size_t)size);
     for (int i = 0; i < 2 * count; i++, out += P2L_ACCOUNT_BYTES) {
         const int at = numbers[i / 2];
-        const uint8_t *firm = i % 2 ? by_firm[at].taker : by_firm[at].giver, *account = i % 2 ? legs[at].taker : legs[at].giver;
+        const uint8_t *firm = i % 2 ? by_firm[at].receiver : by_firm[at].deliverer,
+                      *account = i % 2 ? legs[at].receiver : legs[at].deliverer;
         if (memcmp(firm, ours, 32) == 0 || (memcmp(firm, theirs, 32) == 0 && memcmp(account, firm, 32) != 0))
             memcpy(out, account, P2L_ACCOUNT_BYTES);
     }
@@ -312,7 +313,7 @@ static int charges_agree(const struct p2l_statement *one, const struct p2l_state
         has_next[side] = sides[side]->charge_count > 0 && p2l_leg_read(&readers[side], &next[side]);
     while (has_next[0] || has_next[1]) {
         const int order = !has_next[0] ? 1 : !has_next[1] ? -1 : p2l_firms_compare_charges(&next[0], &next[1], tolerance);
-        if (order != 0 && memcmp(next[order > 0].giver, sides[order > 0]->sides[0].data + 2, 32) != 0)
+        if (order != 0 && memcmp(next[order > 0].deliverer, sides[order > 0]->sides[0].data + 2, 32) != 0)
             return 0;
         for (int side = 0; side < 2; side++)
             if (order == 0 || side == (order > 0))
@@ -328,7 +329,7 @@ static int find_by_digest(const struct p2l_state *state, const struct p2l_own_st
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     p2l_cursor_open(&cursor, state, MATCHING, mine->exact, 32, NULL);
-    for (int i = 0; i < MOST_COUNTERPARTS && p2l_cursor_next(&cursor, &key, &row); i++) {
+    for (int i = 0; i < MAX_COUNTERPARTS && p2l_cursor_next(&cursor, &key, &row); i++) {
         struct p2l_statement other;
         int differs;
         if (!read_other(&mine->says, row, &other))
@@ -516,7 +517,7 @@ static int consider(struct search *search, struct p2l_span key, struct p2l_span 
         memcpy(search->key, key.data, KEY_SIZE);
     }
     search->has_failed |= apart == UINT64_MAX;
-    return ++search->compared < MOST_COUNTERPARTS;
+    return ++search->compared < MAX_COUNTERPARTS;
 }
 
 /* Searches one tolerance class: upward from the own cash, then downward. */
@@ -556,7 +557,7 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
         search_class(state, band, search);
         p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, band);
     }
-    search->is_unfinished |= search->compared >= MOST_COUNTERPARTS;
+    search->is_unfinished |= search->compared >= MAX_COUNTERPARTS;
 }
 
 /* _sent_by in match_index.py. It replaces `found` if there is such an instruction. */
@@ -652,7 +653,7 @@ static int nearest_ordered(const struct p2l_state *state, const struct p2l_own_s
         return 0;
     memcpy(key + AT_REFERENCE, ANY_REFERENCE, 4);
     return compare_first(state, key, AT_CLASS, MAX_SIMILAR, &mine->says, best) &&
-           compare_first(state, key, AT_REFERENCE, MOST_NEIGHBOURS, &mine->says, best);
+           compare_first(state, key, AT_REFERENCE, MAX_NEIGHBOURS, &mine->says, best);
 }
 
 /* Whether `similar_counterparts` in match_index.py yields anything, or with `wants_all`, `waiting_counterparts`. */
@@ -780,7 +781,7 @@ int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_sta
 {
     struct neighbour best = {.ends_at_large = mine->ends_at_large, .id = found, .reason = reason};
     const int is_read = mine->is_ordered ? nearest_ordered(state, mine, &best)
-                                         : compare_first(state, mine->parties, 32, MOST_NEIGHBOURS, &mine->says, &best);
+                                         : compare_first(state, mine->parties, 32, MAX_NEIGHBOURS, &mine->says, &best);
     return is_read ? best.differing > 0 : -1;
 }
 

@@ -7,8 +7,8 @@
 #include "market/credit.h"
 #include "market/omnibus.h"
 
-static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
-                const uint8_t *taker, struct p2l_spot target, uint64_t amount, uint8_t operation)
+static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *deliverer, struct p2l_spot source,
+                const uint8_t *receiver, struct p2l_spot target, uint64_t amount, uint8_t operation)
 {
     struct p2l_moved *moved = dealings->moved;
     uint8_t *movement;
@@ -29,8 +29,8 @@ static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
     if (source.bucket != BUCKET_FREE || target.bucket != BUCKET_FREE)
         memcpy(movement + 7, source.bucket != BUCKET_FREE ? source.reference : target.reference, 32);
     memcpy(movement + 39, asset, 16);
-    memcpy(movement + 55, giver, 32);
-    memcpy(movement + 87, taker, 32);
+    memcpy(movement + 55, deliverer, 32);
+    memcpy(movement + 87, receiver, 32);
     p2l_store64(movement + 119, amount);
     moved->size += P2L_MOVED;
     return 1;
@@ -61,21 +61,21 @@ static struct p2l_books_row *open_holding(struct p2l_dealings *dealings, const u
 }
 
 /* Whether the guards of two accounts let a movement pass and have nothing to write. The caller checks the customers' shares. */
-static int passes_guards(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
-                         const uint8_t *taker, uint64_t amount, uint8_t operation)
+static int passes_guards(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *deliverer, struct p2l_spot source,
+                         const uint8_t *receiver, uint64_t amount, uint8_t operation)
 {
     const struct p2l_state *state = dealings->journal.state;
-    const uint64_t flags = p2l_account_flags(state, giver) | p2l_account_flags(state, taker);
+    const uint64_t flags = p2l_account_flags(state, deliverer) | p2l_account_flags(state, receiver);
     if (flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET))
         return 0;
     dealings->has_met_new_flags |= (flags & P2L_ACCOUNT_BY_ASSET) != 0;
     /* An instruction has used its trust limits when it was matched. An offer and a fill meet them here. */
     if ((flags & ACCOUNT_TRUST_LIMITED) && (operation == TAKE_OFFER || operation == ENTER_TRADING_ORDER) &&
-        p2l_trust_check(dealings, asset, taker, amount, NULL) != P2L_REASON_OK)
+        p2l_trust_check(dealings, asset, receiver, amount, NULL) != P2L_REASON_OK)
         return 0;
-    return !p2l_is_concerned(state, flags, asset, giver, taker) &&
+    return !p2l_is_concerned(state, flags, asset, deliverer, receiver) &&
            !(source.bucket == BUCKET_SETTLING && (flags & ACCOUNT_ORDERED) &&
-             p2l_may_hold_proceeds(state, taker, source.reference));
+             p2l_may_hold_proceeds(state, receiver, source.reference));
 }
 
 int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot target,
@@ -101,24 +101,24 @@ int p2l_give_back(struct p2l_dealings *dealings, const uint8_t *asset, const uin
     return tell(dealings, asset, account, source, account, (struct p2l_spot){BUCKET_FREE, NULL}, amount, operation);
 }
 
-int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
-             const uint8_t *taker, uint64_t amount, uint8_t operation)
+int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *deliverer, struct p2l_spot source,
+             const uint8_t *receiver, uint64_t amount, uint8_t operation)
 {
     const struct p2l_state *state = dealings->journal.state;
     struct p2l_asset *known = p2l_asset_find(dealings->assets, state, asset);
     const int from = source.bucket != BUCKET_FREE; /* which of the two amounts */
     struct p2l_books_row *holding;
-    if (!p2l_asset_is_judged(known) || !passes_guards(dealings, asset, giver, source, taker, amount, operation) ||
-        p2l_asset_count(known, dealings->conditions, dealings->books, state, giver, taker, amount, NULL) != P2L_REASON_OK)
+    if (!p2l_asset_is_judged(known) || !passes_guards(dealings, asset, deliverer, source, receiver, amount, operation) ||
+        p2l_asset_count(known, dealings->conditions, dealings->books, state, deliverer, receiver, amount, NULL) != P2L_REASON_OK)
         return 0;
-    holding = open_holding(dealings, asset, giver);
+    holding = open_holding(dealings, asset, deliverer);
     if (holding == NULL || holding->amounts[from] < amount ||
-        (!from && p2l_shares_check(state, asset, giver, holding->amounts[0] - amount, NULL) != P2L_REASON_OK))
+        (!from && p2l_shares_check(state, asset, deliverer, holding->amounts[0] - amount, NULL) != P2L_REASON_OK))
         return 0;
     holding->amounts[from] -= amount;
-    holding = open_holding(dealings, asset, taker);
+    holding = open_holding(dealings, asset, receiver);
     if (holding == NULL || holding->amounts[0] + holding->amounts[1] > UINT64_MAX - amount)
         return 0;
     holding->amounts[0] += amount;
-    return tell(dealings, asset, giver, source, taker, (struct p2l_spot){BUCKET_FREE, NULL}, amount, operation);
+    return tell(dealings, asset, deliverer, source, receiver, (struct p2l_spot){BUCKET_FREE, NULL}, amount, operation);
 }

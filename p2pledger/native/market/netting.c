@@ -104,7 +104,7 @@ static int write_cycle(const struct cycle *cycle)
     return p2l_journal_put(&cycle->dealings->journal, NETTING, key, row, size + 3);
 }
 
-/* Adds a leg to what its giver gives, or to what its taker takes. */
+/* Adds a leg to what its deliverer gives, or to what its receiver takes. */
 static int add_to_net(const struct cycle *cycle, const struct p2l_leg *leg, int of_taker)
 {
     uint8_t key[KEY], row[2 + 9 * NET_NUMBERS] = {0x91 + NET_NUMBERS, 1};
@@ -115,7 +115,7 @@ static int add_to_net(const struct cycle *cycle, const struct p2l_leg *leg, int 
     int is_there;
 
     memcpy(position, leg->asset, 16);
-    memcpy(position + 16, of_taker ? leg->taker : leg->giver, 32);
+    memcpy(position + 16, of_taker ? leg->receiver : leg->deliverer, 32);
     is_there = open_row(cycle, NETTING, key, &reader);
     if (is_there && !p2l_read_versioned(&reader, 1 + NET_NUMBERS))
         return 0;
@@ -140,13 +140,13 @@ static int index_entry(const struct cycle *cycle, const uint8_t rank[RANK], cons
         uint64_t gives = 0, takes = 0;
         for (int k = 0; k < count; k++)
             if (memcmp(legs[k].asset, legs[i].asset, 16) == 0) {
-                gives += memcmp(legs[k].giver, legs[i].giver, 32) == 0 ? legs[k].amount : 0;
-                takes += memcmp(legs[k].taker, legs[i].giver, 32) == 0 ? legs[k].amount : 0;
+                gives += memcmp(legs[k].deliverer, legs[i].deliverer, 32) == 0 ? legs[k].amount : 0;
+                takes += memcmp(legs[k].receiver, legs[i].deliverer, 32) == 0 ? legs[k].amount : 0;
             }
         if (gives <= takes)
             continue;
         memcpy(position, legs[i].asset, 16);
-        memcpy(position + 16, legs[i].giver, 32);
+        memcpy(position + 16, legs[i].deliverer, 32);
         p2l_sha256_tagged("p2pl.ob1", position, sizeof position, rest);
         for (int k = 0; k < RANK; k++)
             key[KEY - RANK + k] = (uint8_t)~rank[k];
@@ -180,9 +180,9 @@ static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int co
         if (!(asset->flags & ASSET_HOLDERS))
             continue;
         rules = p2l_asset_rules(asset, cycle->present);
-        if (rules == NULL || (p2l_account_flags(state, leg->taker) & ACCOUNT_MERGING) ||
-            !(on ? p2l_holders_promise(cycle->present, rules, dealings->books, state, leg->taker, leg->amount)
-                 : p2l_holders_withdraw(dealings->books, state, leg->asset, leg->taker, leg->amount)))
+        if (rules == NULL || (p2l_account_flags(state, leg->receiver) & ACCOUNT_MERGING) ||
+            !(on ? p2l_holders_promise(cycle->present, rules, dealings->books, state, leg->receiver, leg->amount)
+                 : p2l_holders_withdraw(dealings->books, state, leg->asset, leg->receiver, leg->amount)))
             return 0;
     }
     return 1;
@@ -225,7 +225,7 @@ int p2l_names_defaulter(const struct p2l_dealings *dealings, const struct p2l_in
         return 0; /* Nobody has ever defaulted, so nothing needs hashing. */
     count = row->calendar.size <= 16 ? p2l_legs_of(state, row->id, legs, P2L_LEGS_MAX) : -1;
     for (int i = 0; i < count; i++)
-        if (has_defaulted(state, row->calendar, legs[i].giver) || has_defaulted(state, row->calendar, legs[i].taker))
+        if (has_defaulted(state, row->calendar, legs[i].deliverer) || has_defaulted(state, row->calendar, legs[i].receiver))
             return 1;
     return count < 0;
 }
@@ -262,7 +262,7 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
         return 0;
     entry[2] = (uint8_t)(0x90 | count);
     for (int i = 0; i < count; i++) {
-        if (!is_in_good_standing(cycle, legs[i].giver, legs[i].asset) || !add_to_net(cycle, &legs[i], 0) ||
+        if (!is_in_good_standing(cycle, legs[i].deliverer, legs[i].asset) || !add_to_net(cycle, &legs[i], 0) ||
             !add_to_net(cycle, &legs[i], 1))
             return 0;
         entry[size++] = 0x94;

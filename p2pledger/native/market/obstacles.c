@@ -20,7 +20,7 @@ uint64_t p2l_delivery_total(const struct p2l_leg *legs, int count, const struct 
 {
     uint64_t total = 0;
     for (const struct p2l_leg *each = legs; each < legs + count; each++) {
-        if (memcmp(each->giver, leg->giver, 32) != 0 || memcmp(each->asset, leg->asset, 16) != 0)
+        if (memcmp(each->deliverer, leg->deliverer, 32) != 0 || memcmp(each->asset, leg->asset, 16) != 0)
             continue;
         if (each < leg)
             return 0;
@@ -31,7 +31,7 @@ uint64_t p2l_delivery_total(const struct p2l_leg *legs, int count, const struct 
 
 static uint64_t account_flags(const struct p2l_state *state, const struct p2l_leg *leg)
 {
-    return p2l_account_flags(state, leg->giver) | p2l_account_flags(state, leg->taker);
+    return p2l_account_flags(state, leg->deliverer) | p2l_account_flags(state, leg->receiver);
 }
 
 static int has_known_guards(struct p2l_dealings *dealings, const struct p2l_leg *leg)
@@ -46,22 +46,22 @@ static int check_reservation(struct p2l_dealings *dealings, const struct p2l_leg
 {
     const struct p2l_state *state = dealings->journal.state;
     const uint64_t flags = p2l_asset_find(dealings->assets, state, leg->asset)->flags;
-    const uint64_t giver_flags = p2l_account_flags(state, leg->giver);
+    const uint64_t deliverer_flags = p2l_account_flags(state, leg->deliverer);
     uint64_t free_units;
     int reason;
-    if (!p2l_free_units_read(dealings, leg->asset, leg->giver, &free_units) || free_units < amount)
+    if (!p2l_free_units_read(dealings, leg->asset, leg->deliverer, &free_units) || free_units < amount)
         return P2L_UNDECIDED;
     if (flags & ASSET_INACTIVE)
         return P2L_REASON_INACTIVE;
-    if ((giver_flags & ACCOUNT_OMNIBUS) &&
-        (reason = p2l_shares_check(state, leg->asset, leg->giver, free_units - amount, NULL)) != P2L_REASON_OK)
+    if ((deliverer_flags & ACCOUNT_OMNIBUS) &&
+        (reason = p2l_shares_check(state, leg->asset, leg->deliverer, free_units - amount, NULL)) != P2L_REASON_OK)
         return reason;
     if (flags & (ASSET_QUARANTINED | ASSET_UNAPPROVED))
         return flags & ASSET_QUARANTINED ? P2L_REASON_QUARANTINED : P2L_REASON_UNAPPROVED_MONEY;
-    if (((flags & ASSET_ORDERED) || (giver_flags & ACCOUNT_ORDERED)) &&
-        p2l_freeze_find(dealings, leg->asset, leg->giver, free_units, amount) != NULL)
+    if (((flags & ASSET_ORDERED) || (deliverer_flags & ACCOUNT_ORDERED)) &&
+        p2l_freeze_find(dealings, leg->asset, leg->deliverer, free_units, amount) != NULL)
         return P2L_REASON_ORDER_STOPS;
-    if ((flags & ASSET_ORDERED) || p2l_is_concerned(state, giver_flags, leg->asset, leg->giver, leg->giver))
+    if ((flags & ASSET_ORDERED) || p2l_is_concerned(state, deliverer_flags, leg->asset, leg->deliverer, leg->deliverer))
         return P2L_UNDECIDED;
     return P2L_REASON_OK;
 }
@@ -87,7 +87,7 @@ static int check_receipt(struct p2l_dealings *dealings, const struct p2l_leg *le
         !p2l_books_reserve_notes(dealings->books, dealings->books->note_count + P2L_MOVE_NOTES))
         return P2L_UNDECIDED;
     return p2l_asset_count(p2l_asset_find(dealings->assets, state, leg->asset), dealings->conditions, dealings->books, state,
-                           leg->giver, leg->taker, leg->amount, NULL);
+                           leg->deliverer, leg->receiver, leg->amount, NULL);
 }
 
 int p2l_obstacle_find(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row,

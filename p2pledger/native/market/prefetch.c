@@ -97,8 +97,8 @@ void p2l_prefetch_entries(const struct p2l_state *state, const struct p2l_instru
             struct p2l_leg leg;
             add_name(&accounts, operations[i]->by);
             for (uint64_t k = 0; k < operations[i]->there && k < 2 && p2l_leg_read(&reader, &leg); k++) {
-                add_name(&accounts, leg.giver);
-                add_name(&accounts, leg.taker);
+                add_name(&accounts, leg.deliverer);
+                add_name(&accounts, leg.receiver);
             }
             add_retired(&pages, operations[i]->id);
         }
@@ -124,10 +124,10 @@ static void add_holdings(struct keys *accounts, struct keys *holdings, const str
 {
     struct p2l_leg leg;
     for (size_t i = 0; i < member->leg_count && i < 2 && p2l_leg_decode(member->legs[i], &leg); i++) {
-        add_name(accounts, leg.giver);
-        add_name(accounts, leg.taker);
-        add_key(holdings, leg.asset, 16, leg.giver, 32);
-        add_key(holdings, leg.asset, 16, leg.taker, 32);
+        add_name(accounts, leg.deliverer);
+        add_name(accounts, leg.receiver);
+        add_key(holdings, leg.asset, 16, leg.deliverer, 32);
+        add_key(holdings, leg.asset, 16, leg.receiver, 32);
     }
 }
 

@@ -49,7 +49,7 @@ static int is_holding_contended(struct p2l_dealings *dealings, const uint8_t *as
 int p2l_is_contended(struct p2l_dealings *dealings, const struct p2l_leg *legs, int count, int of_receivers)
 {
     for (int i = 0; i < count && may_have_queue(dealings); i++)
-        if (is_holding_contended(dealings, legs[i].asset, of_receivers ? legs[i].taker : legs[i].giver))
+        if (is_holding_contended(dealings, legs[i].asset, of_receivers ? legs[i].receiver : legs[i].deliverer))
             return 1;
     return 0;
 }
@@ -91,10 +91,10 @@ static int is_short_for_stopped(struct p2l_dealings *dealings, const struct p2l_
     struct p2l_cursor cursor;
     struct p2l_span found, row;
 
-    p2l_queue_key_write(FAILS_STOPPED_TOTAL, leg->asset, leg->giver, key);
+    p2l_queue_key_write(FAILS_STOPPED_TOTAL, leg->asset, leg->deliverer, key);
     if (p2l_stopped_units_read(state, key, &stopped) &&
-        (stopped == 0 || (p2l_free_units_read(dealings, leg->asset, leg->giver, &free_units) && stopped <= free_units &&
-                          p2l_shares_check(state, leg->asset, leg->giver, free_units - stopped, NULL) == P2L_REASON_OK)))
+        (stopped == 0 || (p2l_free_units_read(dealings, leg->asset, leg->deliverer, &free_units) && stopped <= free_units &&
+                          p2l_shares_check(state, leg->asset, leg->deliverer, free_units - stopped, NULL) == P2L_REASON_OK)))
         return 0;
     key[0] = FAILS_STOPPED_DELIVERY;
     p2l_store64(before, recheck_before_ms(dealings));

@@ -113,7 +113,7 @@ static int is_guaranteed(const struct p2l_state *state, const uint8_t market[16]
     memcpy(key + 1, market, 16);
     memcpy(key + 49, id, 32);
     for (int i = 0; i < 2 * count; i++) {
-        memcpy(key + 17, i % 2 ? legs[i / 2].taker : legs[i / 2].giver, 32);
+        memcpy(key + 17, i % 2 ? legs[i / 2].receiver : legs[i / 2].deliverer, 32);
         if (p2l_state_get(state, NETTING, key, &row))
             return 1;
     }

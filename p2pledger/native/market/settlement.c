@@ -18,7 +18,7 @@
 
 /* What one account gives of one asset, in all legs. */
 struct gift {
-    const uint8_t *giver, *asset;
+    const uint8_t *deliverer, *asset;
     uint64_t amount;
 };
 
@@ -47,19 +47,19 @@ static int find_day(const struct p2l_dealings *dealings, const struct p2l_calend
 static int find_gift(const struct gift *gifts, int count, const struct p2l_leg *leg)
 {
     int at = 0;
-    while (at < count && (memcmp(gifts[at].giver, leg->giver, 32) != 0 || memcmp(gifts[at].asset, leg->asset, 16) != 0))
+    while (at < count && (memcmp(gifts[at].deliverer, leg->deliverer, 32) != 0 || memcmp(gifts[at].asset, leg->asset, 16) != 0))
         at++;
     return at;
 }
 
-/* Adds up what is given, for each giver and asset in the order of the legs; -1 if that is too much. */
+/* Adds up what is given, for each deliverer and asset in the order of the legs; -1 if that is too much. */
 static int add_up(const struct p2l_leg *legs, int leg_count, struct gift *gifts)
 {
     int count = 0;
     for (int i = 0; i < leg_count; i++) {
         const int at = find_gift(gifts, count, &legs[i]);
         if (at == count)
-            gifts[count++] = (struct gift){legs[i].giver, legs[i].asset, 0};
+            gifts[count++] = (struct gift){legs[i].deliverer, legs[i].asset, 0};
         if (gifts[at].amount > UINT64_MAX - legs[i].amount)
             return -1;
         gifts[at].amount += legs[i].amount;
@@ -83,8 +83,10 @@ static int check_makers(const struct p2l_dealings *dealings, const uint8_t *cons
         }
         for (int k = 0; k < 2 && reason == P2L_REASON_OK; k++)
             reason = p2l_permission_check(dealings->conditions, INSTRUCT, makers[k], gifts[i].asset, total, NULL);
-        if (reason == P2L_REASON_OK && memcmp(gifts[i].giver, makers[0], 32) != 0 && memcmp(gifts[i].giver, makers[1], 32) != 0)
-            reason = p2l_permission_check(dealings->conditions, AFFIRM, gifts[i].giver, gifts[i].asset, gifts[i].amount, NULL);
+        if (reason == P2L_REASON_OK && memcmp(gifts[i].deliverer, makers[0], 32) != 0 &&
+            memcmp(gifts[i].deliverer, makers[1], 32) != 0)
+            reason =
+                p2l_permission_check(dealings->conditions, AFFIRM, gifts[i].deliverer, gifts[i].asset, gifts[i].amount, NULL);
     }
     return reason;
 }
@@ -95,7 +97,9 @@ static uint64_t consent_of(const struct p2l_state *state, const struct p2l_instr
 {
     for (int is_by_party = 0; is_by_party < 2; is_by_party++)
         for (int i = -2; i < count; i++) {
-            const uint8_t *other = i >= 0 ? legs[i].giver : i == -1 && row->counterparty != NULL ? row->counterparty : row->by;
+            const uint8_t *other = i >= 0                                 ? legs[i].deliverer
+                                   : i == -1 && row->counterparty != NULL ? row->counterparty
+                                                                          : row->by;
             if (is_by_party ? p2l_same_holder(state, other, account) : memcmp(other, account, 32) == 0)
                 return i == -2 || (i == -1 && row->has_pair) ? INSTRUCT : AFFIRM;
         }
@@ -112,7 +116,7 @@ static int check_sides(const struct p2l_dealings *dealings, const struct p2l_ins
     int reason = P2L_REASON_OK;
     for (int i = 0; i < 2 * count && reason == P2L_REASON_OK && p2l_has_bars(dealings); i++) {
         const struct p2l_leg *leg = &legs[i / 2];
-        const uint8_t *account = i % 2 == 0 ? leg->giver : leg->taker;
+        const uint8_t *account = i % 2 == 0 ? leg->deliverer : leg->receiver;
         const uint64_t consent = consent_of(dealings->journal.state, row, legs, count, account);
         if (consent != 0)
             reason = p2l_side_check(dealings->conditions, consent, account, leg->asset, leg->amount, !is_security(dealings, leg->asset));
@@ -172,8 +176,8 @@ int p2l_charge_pay(struct p2l_dealings *dealings, const uint8_t *id, const struc
 {
     const struct p2l_spot reserved = {BUCKET_SETTLING, id};
     return p2l_books_reserve_notes(dealings->books, dealings->books->note_count + 1 + P2L_MOVE_NOTES) &&
-           (unreserved == 0 || p2l_reserve(dealings, charge->asset, charge->giver, reserved, unreserved, operation)) &&
-           p2l_move(dealings, charge->asset, charge->giver, reserved, charge->taker, charge->amount, operation);
+           (unreserved == 0 || p2l_reserve(dealings, charge->asset, charge->deliverer, reserved, unreserved, operation)) &&
+           p2l_move(dealings, charge->asset, charge->deliverer, reserved, charge->receiver, charge->amount, operation);
 }
 
 /* Pays each charge from the money that is still reserved for charges, and then from the proceeds. */
@@ -197,7 +201,7 @@ static int pay_charges(struct p2l_dealings *dealings, const uint8_t *id, const s
     return 1;
 }
 
-/* What is given leaves the free units of its givers, and then comes to those of the takers. The sums of the legs fit. */
+/* What is given leaves the free units of its deliverers, and then comes to those of the receivers. The sums of the legs fit. */
 static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const struct p2l_leg *legs, int leg_count, uint8_t operation)
 {
     const struct p2l_spot reserved = {BUCKET_SETTLING, id};
@@ -210,10 +214,10 @@ static int move_all(struct p2l_dealings *dealings, const uint8_t *id, const stru
     if (!p2l_books_reserve_notes(dealings->books, dealings->books->note_count + (size_t)(gift_count + P2L_MOVE_NOTES * leg_count)))
         return 0;
     for (int i = 0; i < gift_count; i++)
-        if (!p2l_reserve(dealings, gifts[i].asset, gifts[i].giver, reserved, gifts[i].amount, operation))
+        if (!p2l_reserve(dealings, gifts[i].asset, gifts[i].deliverer, reserved, gifts[i].amount, operation))
             return 0;
     for (const struct p2l_leg *leg = funding.legs; leg < funding.legs + funding.principal_count; leg++)
-        if (!p2l_move(dealings, leg->asset, leg->giver, reserved, leg->taker, leg->amount, operation))
+        if (!p2l_move(dealings, leg->asset, leg->deliverer, reserved, leg->receiver, leg->amount, operation))
             return 0;
     return funding.principal_count == leg_count || pay_charges(dealings, id, legs, leg_count, &funding, operation);
 }

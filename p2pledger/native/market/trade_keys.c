@@ -15,11 +15,11 @@ static int read_subject(const struct p2l_state *state, const struct p2l_leg *leg
 {
     const uint8_t *firms[2];
     int first;
-    if (!p2l_holder_of(state, leg->giver, &firms[0]) || !p2l_holder_of(state, leg->taker, &firms[1]))
+    if (!p2l_holder_of(state, leg->deliverer, &firms[0]) || !p2l_holder_of(state, leg->receiver, &firms[1]))
         return 0;
     if (memcmp(firms[0], firms[1], 32) == 0) {
-        firms[0] = leg->giver;
-        firms[1] = leg->taker;
+        firms[0] = leg->deliverer;
+        firms[1] = leg->receiver;
     }
     first = memcmp(firms[0], firms[1], 32) > 0;
     memcpy(subject, firms[first], 32);
@@ -144,7 +144,7 @@ int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *
     terms->tolerance = row->origin == ORIGIN_PARTY ? row->tolerance : 0;
     for (int i = 0; i < count; i++) {
         if (memcmp(legs[i].asset, key->subject + 64, 16) == 0) {
-            const int bit = p2l_trade_key_bit(key, state, legs[i].giver);
+            const int bit = p2l_trade_key_bit(key, state, legs[i].deliverer);
             if (bit <= 0)
                 return 0;
             numbers[bit] = add_up_to_limit(numbers[bit], legs[i].amount);

@@ -35,13 +35,13 @@ struct p2l_spot {
     uint8_t bucket;
     const uint8_t *reference;
 };
-/* The first sets free units of an account aside; the second brings units of a giver to the free ones of a taker, if nothing
- * speaks against it. Both tell it, as done by `operation`. Notes were reserved, at most P2L_MOVE_NOTES for each. */
+/* The first sets free units of an account aside; the second brings units of a deliverer to the free ones of a receiver, if
+ * nothing speaks against it. Both tell it, as done by `operation`. Notes were reserved, at most P2L_MOVE_NOTES for each. */
 enum { P2L_MOVE_NOTES = 2 + P2L_HOLDERS_NOTES };
 int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot target,
                 uint64_t amount, uint8_t operation);
-int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *giver, struct p2l_spot source,
-             const uint8_t *taker, uint64_t amount, uint8_t operation);
+int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *deliverer, struct p2l_spot source,
+             const uint8_t *receiver, uint64_t amount, uint8_t operation);
 /* Units that were set aside become free again; one note. */
 int p2l_give_back(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot source,
                   uint64_t amount, uint8_t operation);

@@ -1,4 +1,4 @@
-/* Converts between records and the plain values of the codec, as the functions that primitives/schema/forms.py generates do. */
+/* Converts between records and the plain values of the codec, as the functions that primitives/schema/schemas.py generates do. */
 
 #include "rows/rows.h"
 

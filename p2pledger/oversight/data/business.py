@@ -55,10 +55,10 @@ def postings(source: Source) -> Iterator[Row]:
                 _,
                 asset,
                 amount,
-                giver,
+                deliverer,
                 left,
                 _,
-                taker,
+                receiver,
                 came,
                 *_,
                 cause,
@@ -70,12 +70,12 @@ def postings(source: Source) -> Iterator[Row]:
                 if scope and not scope.may_read(account):  # The reader may see only this asset of the account.
                     own, detail, key, other = "", "", b"", b""
                 name, decimals = source.asset(asset)
-                change = amount * ((account == taker) - (account == giver))
+                change = amount * ((account == receiver) - (account == deliverer))
                 yield (
                     height, *((number - 1, ids[32 * number - 32 : 32 * number].hex()) if number else (None, None)),
                     account.hex(), owners.name(account, height, asset), name,
                     decimal_text(amount, decimals), decimal_text(change, decimals),
-                    BUCKETS[left] if giver else None, BUCKETS[came] if taker else None,
+                    BUCKETS[left] if deliverer else None, BUCKETS[came] if receiver else None,
                     cause or None, own or None, detail or None, key.hex() or None,
                     other.hex() or None, owners.name(other, height) if other else None,
                 )  # fmt: skip

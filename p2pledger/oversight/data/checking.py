@@ -92,10 +92,10 @@ def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) 
             ]
             last, batches = block, []
         elif kind == "finalisation":
-            said = Certificate.decode(data)
-            if (said.block, said.epoch, said.view) != (last.id, last.header.epoch, last.header.view):
+            stated = Certificate.decode(data)
+            if (stated.block, stated.epoch, stated.view) != (last.id, last.header.epoch, last.header.view):
                 raise broken
-            group.append(CertificateRecord(int(said.kind), said.epoch, said.view, said.block, data))
+            group.append(CertificateRecord(int(stated.kind), stated.epoch, stated.view, stated.block, data))
         else:
             raise broken
         if len(group) >= _RECORDS_AT_ONCE:

@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 EXCEPTIONS_FILE: Final = "audit-exceptions.db"
 _FORMAT: Final = 1
 _APPLICATION_ID: Final = int.from_bytes(b"p2lx", "big")
-_LEAST_DIGITS: Final = 6
+_MIN_DIGITS: Final = 6
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS network (id BLOB NOT NULL);
 CREATE TABLE IF NOT EXISTS checks (
@@ -119,13 +119,13 @@ class ExceptionsList:
         """Return the exceptions by rule, oldest first."""
         listed = """SELECT id, rule, status, row, first_height, last_height FROM exceptions
             WHERE ? IN ('', rule) AND (status = 'open' OR NOT ?) ORDER BY rule, rowid"""
-        said = "SELECT who, note, time FROM acknowledgements WHERE id = ? ORDER BY rowid"
+        stated = "SELECT who, note, time FROM acknowledgements WHERE id = ? ORDER BY rowid"
         with self._translate_errors():
             for name, of, status, row, first, last in self._file.execute(listed, (rule, only_open)):
-                notes = tuple(Acknowledgement(*each) for each in self._file.execute(said, (name,)))
+                notes = tuple(Acknowledgement(*each) for each in self._file.execute(stated, (name,)))
                 yield Finding(name, of, status, json.loads(row), first, last, notes)
 
-    def acknowledge(self, identifiers: Iterable[str], said: Acknowledgement) -> int:
+    def acknowledge(self, identifiers: Iterable[str], stated: Acknowledgement) -> int:
         """Acknowledge the exceptions with these identifier prefixes atomically, and return their number.
 
         Raises InvalidInput ``unknown_exception``.
@@ -134,7 +134,7 @@ class ExceptionsList:
             found = {self._named(text) for text in identifiers}
             for name in found:
                 self._file.execute(
-                    "INSERT INTO acknowledgements VALUES (?, ?, ?, ?)", (name, said.by, said.note, said.time)
+                    "INSERT INTO acknowledgements VALUES (?, ?, ?, ?)", (name, stated.by, stated.note, stated.time)
                 )
                 self._file.execute(
                     "UPDATE exceptions SET status = 'acknowledged' WHERE id = ? AND status = 'open'", (name,)
@@ -146,7 +146,7 @@ class ExceptionsList:
         found = self._file.execute(
             "SELECT id FROM exceptions WHERE id >= ? AND id < ? LIMIT 2", (digits, digits + "g")
         ).fetchall()
-        if len(found) == 1 and len(digits) >= _LEAST_DIGITS:
+        if len(found) == 1 and len(digits) >= _MIN_DIGITS:
             return str(found[0][0])
         what = f"{text!r} is too short to name one exception" if found else f"there is no exception {text!r}"
         raise InvalidInput(what, hint="'p2pledger audit exceptions' lists them", code="unknown_exception")

@@ -21,7 +21,7 @@ FORMATS: Final = ("parquet", "csv", "jsonl")
 
 _TEXTS: Final[Mapping[Kind, Callable[[int], str]]] = {Kind.TIME: lru_cache(1_024)(time_text), Kind.DAY: day_text}
 _CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: text_cell, Kind.FLAG: json.dumps}
-_MOST_LINE: Final = 64 * 2**20
+_MAX_LINE: Final = 64 * 2**20
 """The maximum number of characters in a line that is read."""
 
 
@@ -77,7 +77,7 @@ def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:
         yield from read_parquet(path, table.columns, table.page)
         return
     with path.open(encoding="utf-8", newline="") as file:
-        yield from _parsed(path.suffix[1:], table.columns, iter(lambda: file.readline(_MOST_LINE), ""))
+        yield from _parsed(path.suffix[1:], table.columns, iter(lambda: file.readline(_MAX_LINE), ""))
 
 
 def as_read(form: str, table: DataTable, rows: Iterable[Row]) -> Iterator[Sequence[Any]]:
@@ -102,7 +102,7 @@ def _parsed(form: str, columns: Sequence[Column], lines: Iterator[str]) -> Itera
         return
     if next(lines, "").strip("\ufeff\r\n").split(",") != names:
         raise ValueError("its columns differ from the table's")
-    for row in CsvRows(lines, max_row_length=_MOST_LINE):
+    for row in CsvRows(lines, max_row_length=_MAX_LINE):
         if len(row) != len(names):
             raise ValueError("a row's columns differ from the table's")
         yield row

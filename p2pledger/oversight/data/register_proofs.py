@@ -43,7 +43,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.text.amounts import decimal_text
 
-_MOST_PROOFS: Final = 5
+_MAX_PROOFS: Final = 5
 
 
 def proofs_path(part: Part) -> Path:
@@ -130,8 +130,8 @@ def check_proofs(part: Part, genesis_hash: TrustedGenesis) -> tuple[bytes, str]:
             raise PeerFault("the proofs are not for the block at which the export file ends", code="other_block")
         missing: dict[bytes, int] = {}
         compare(part.path, TABLES["register"], _rows(records, block.header, finality.header.parent_state_root, missing))
-    told = [f"{'some' if units else 'all'} holders of {asset_text(asset)}" for asset, units in missing.items()]
-    return finality.genesis_hash, ", ".join(told) or "nothing: it has no rows"
+    reported = [f"{'some' if units else 'all'} holders of {asset_text(asset)}" for asset, units in missing.items()]
+    return finality.genesis_hash, ", ".join(reported) or "nothing: it has no rows"
 
 
 def _records(file: IO[bytes]) -> Iterator[Value]:
@@ -146,7 +146,7 @@ def _rows(records: Iterator[Value], header: Header, root: bytes, missing: dict[b
     """Yield the proved rows. ``missing`` receives, by asset, the outstanding units that these rows do not cover."""
     before, decimals = b"", 0
     for record in records:
-        listed = Fields((record,), what="proofs of a row", count=1).binaries("proofs", most=_MOST_PROOFS)
+        listed = Fields((record,), what="proofs of a row", count=1).binaries("proofs", most=_MAX_PROOFS)
         shown = [proofs.verify(root, proof) for proof in listed]
         table, key, data = shown[0] if shown else (0, b"", None)
         if table != Table.HOLDINGS or data is None or key <= before:

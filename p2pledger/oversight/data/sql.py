@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 
 
 RESULT_FILE: Final = "result.jsonl"
-MOST_DISK_BYTES: Final = 4 * 2**30
+MAX_DISK_BYTES: Final = 4 * 2**30
 """The disk limit for a query's result. DuckDB may use as much again for sorting."""
-_LOOK_EVERY_S: Final = 0.02
+_POLL_INTERVAL_S: Final = 0.02
 _START_S: Final = 120.0
 _LESS: Final = "Read less with --from, --to, --asset or --party"
 
@@ -92,15 +92,15 @@ class Session:
             if self._about is not None:
                 self._stop()
             self._worker = self._worker or _start_worker()
-            self._ask((directory, selection, self._limits, scratch), _START_S)
+            self._query((directory, selection, self._limits, scratch), _START_S)
             self._about = directory, selection
-        answer = self._ask(sql, self._limits.seconds)
+        answer = self._query(sql, self._limits.seconds)
         if "refusal" in answer:
             raise InvalidInput(**answer["refusal"])
         columns = tuple(Column(name, Kind[kind]) for name, kind in answer["columns"])
         return Result(columns, answer["count"], scratch / RESULT_FILE)
 
-    def _ask(self, question: object, seconds: float) -> Any:
+    def _query(self, question: object, seconds: float) -> Any:
         worker, until_s = self._worker, time.monotonic() + seconds
         assert worker is not None
         assert worker.stdin is not None
@@ -109,7 +109,7 @@ class Session:
             with suppress(BrokenPipeError):  # That it has ended is told below.
                 worker.stdin.write(pickle.dumps(question))
                 worker.stdin.flush()
-            while not select.select([worker.stdout], [], [], _LOOK_EVERY_S)[0]:
+            while not select.select([worker.stdout], [], [], _POLL_INTERVAL_S)[0]:
                 if _resident_mib(worker.pid) > self._limits.memory_mib:
                     raise too_much_memory(self._limits)
                 if time.monotonic() > until_s:

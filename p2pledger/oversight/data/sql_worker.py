@@ -29,7 +29,7 @@ from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.arrow import batch_of, schema_of, values_of
 from p2pledger.oversight.data.columns import Kind
 from p2pledger.oversight.data.source import Source, pages
-from p2pledger.oversight.data.sql import MOST_DISK_BYTES, RESULT_FILE, Limits, too_much_memory
+from p2pledger.oversight.data.sql import MAX_DISK_BYTES, RESULT_FILE, Limits, too_much_memory
 from p2pledger.oversight.data.tables import TABLES, DataTable
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -99,7 +99,7 @@ class _Engine:
                 "threads": 1,  # The node needs the others.
                 "memory_limit": f"{limits.memory_mib // 2}MiB",  # From here on it sorts on disk.
                 "temp_directory": str(scratch / "sorting"),
-                "max_temp_directory_size": f"{MOST_DISK_BYTES}B",
+                "max_temp_directory_size": f"{MAX_DISK_BYTES}B",
             }
         )
         self.streams = {name: _Stream(table, source, scratch / name) for name, table in TABLES.items()}
@@ -172,8 +172,8 @@ class _Engine:
             for batch in reader:
                 file.write(json.dumps([_plain(row) for row in values_of(batch)]).encode() + b"\n")
                 rows += batch.num_rows
-                if file.tell() > MOST_DISK_BYTES:
-                    what = f"the result is larger than {MOST_DISK_BYTES >> 30} GiB"
+                if file.tell() > MAX_DISK_BYTES:
+                    what = f"the result is larger than {MAX_DISK_BYTES >> 30} GiB"
                     raise InvalidInput(what, hint="Add a LIMIT, or use p2pledger report export", code="sql_too_large")
         columns: dict[str, str] = {}
         for field in reader.schema:  # A join gives a name twice, and an object of JSON would lose one of them.

@@ -50,7 +50,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from p2pledger.primitives.text.amounts import decimal_text
 
 _OPERATIONS: Final = {code: operation_name(kind) for code, kind in OPERATIONS.items()}

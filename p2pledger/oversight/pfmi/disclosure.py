@@ -20,7 +20,7 @@ from p2pledger.oversight.reports.period import height_of
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.dates import time_text
 
-_PATIENCE_S: Final = 10.0
+_TIMEOUT_S: Final = 10.0
 _STATEMENTS: Final[Mapping[int, Callable[[Facts], Iterator[Statement]]]] = {
     1: organisation.legal_basis,
     2: organisation.governance,
@@ -101,8 +101,8 @@ def disclose(
     """
     answers = read_answers(Path(operator)) if operator else {}
     load_genesis(Path(directory))  # Its error says that there is no cluster.
-    with closing(Past.wait_beside(folder_of(Path(directory), node), _PATIENCE_S)) as past:
-        if past.catch_up(_PATIENCE_S) > past.index.height:
+    with closing(Past.wait_beside(folder_of(Path(directory), node), _TIMEOUT_S)) as past:
+        if past.catch_up(_TIMEOUT_S) > past.index.height:
             raise P2PLedgerError("the index is behind its node", hint="Let the node run", code="index_behind")
         height = height_of(past, str(at), clocks_ahead_ms(Path(directory)))
         return disclosure_of(past, height, str(since), answers)

@@ -24,7 +24,7 @@ _DAILY_VOLATILITY: Final = 0.02
 _NORMAL_QUANTILE_99: Final = 2.33
 
 
-class Trade(NamedTuple):
+class ObservedTrade(NamedTuple):
     """A trade of the day. ``minute`` counts from midnight. ``cash`` pays for the whole quantity, in smallest units."""
 
     minute: int
@@ -44,7 +44,7 @@ class Trade(NamedTuple):
 class Ended(NamedTuple):
     """A trade that has settled or was closed out. ``batch`` numbers the group that settled together, in order."""
 
-    trade: Trade
+    trade: ObservedTrade
     entered_ms: int
     ended_ms: int
     batch: int
@@ -84,7 +84,7 @@ class Figures:
     finality_p99_ms: int
 
 
-def nets_of(trades: Iterable[Trade]) -> dict[Position, int]:
+def nets_of(trades: Iterable[ObservedTrade]) -> dict[Position, int]:
     """Return the net change of each position; negative for a delivery."""
     nets: dict[Position, int] = defaultdict(int)
     for _, seller, buyer, security, quantity, money, cash in trades:
@@ -103,7 +103,7 @@ class _Flows(NamedTuple):
     """The peak, over time, of the sum of all accounts' cumulative debits in the money."""
 
 
-def _flows(batches: Iterable[Iterable[Trade]], money: bytes = b"") -> _Flows:
+def _flows(batches: Iterable[Iterable[ObservedTrade]], money: bytes = b"") -> _Flows:
     debits: dict[Position, int] = defaultdict(int)
     deepest: dict[Position, int] = {}
     moved: dict[bytes, int] = defaultdict(int)
@@ -122,7 +122,7 @@ def _flows(batches: Iterable[Iterable[Trade]], money: bytes = b"") -> _Flows:
     return _Flows(deepest, moved, peak)
 
 
-def funding_for(batches: Iterable[Iterable[Trade]]) -> dict[Position, int]:
+def funding_for(batches: Iterable[Iterable[ObservedTrade]]) -> dict[Position, int]:
     """Return the smallest opening holdings, by position, with which these batches can settle in this order."""
     return _flows(batches).deepest
 
@@ -161,12 +161,12 @@ def figures_of(ended: Sequence[Ended], money: bytes, credit: Credit) -> Figures:
     )
 
 
-def _batches(ended: Iterable[Ended]) -> Iterator[list[Trade]]:
+def _batches(ended: Iterable[Ended]) -> Iterator[list[ObservedTrade]]:
     for _, batch in groupby(sorted(ended, key=attrgetter("batch")), attrgetter("batch")):
         yield [each.trade for each in batch if each.is_settled]
 
 
-def _average_prices(trades: Iterable[Trade]) -> dict[bytes, float]:
+def _average_prices(trades: Iterable[ObservedTrade]) -> dict[bytes, float]:
     cash: dict[bytes, int] = defaultdict(int)
     units: dict[bytes, int] = defaultdict(int)
     for trade in trades:
@@ -180,8 +180,8 @@ def _peak_open_positions(ended: Sequence[Ended], prices: Mapping[bytes, float]) 
 
     All trades of a batch count as ended when its first trade ends.
     """
-    opened: dict[int, list[Trade]] = defaultdict(list)
-    closed: dict[int, list[Trade]] = defaultdict(list)
+    opened: dict[int, list[ObservedTrade]] = defaultdict(list)
+    closed: dict[int, list[ObservedTrade]] = defaultdict(list)
     ends_ms: dict[int, int] = {}
     for each in sorted(ended, key=attrgetter("ended_ms")):
         if each.ended_ms > each.entered_ms:

@@ -53,7 +53,8 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
             for asset, amount in present.items():
                 amounts[leg.giver, leg.taker, asset, leg.is_charge] += amount
     return [
-        LegRow(giver, taker, asset, amount, is_charge) for (giver, taker, asset, is_charge), amount in amounts.items()
+        LegRow(deliverer, receiver, asset, amount, is_charge)
+        for (deliverer, receiver, asset, is_charge), amount in amounts.items()
     ]
 
 

@@ -58,7 +58,7 @@ Only under these is a movement's detail trusted. Under others a user may have ch
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class SettledTrade:
     """One settled delivery against payment. ``venue`` is empty where the parties dealt directly.
 
     ``price`` is ``value`` for one unit, rounded to 8 decimals. ``way`` is instruction, transfer, offer, book, sale or
@@ -85,7 +85,7 @@ class Trade:
 
 
 @dataclass(frozen=True, slots=True)
-class LabelledTrade(Trade):
+class LabelledTrade(SettledTrade):
     """A settled trade. A sub-account's label is ``BROKER/CUSTOMER`` if the reader may know its customer."""
 
     seller_label: str
@@ -102,7 +102,7 @@ def trades(
     party: bytes = b"",
     newest_first: bool = False,
     has_labels: bool = False,
-) -> Iterator[Trade]:
+) -> Iterator[SettledTrade]:
     """Yield the trades that settled above the height ``after``, block by block.
 
     ``asset`` limits them to one asset (16 bytes) or one ISIN (12 bytes). A sub-account counts for its broker, except in
@@ -211,7 +211,7 @@ class Pairing:
         for _, account, own in past.index.entries_between(height, height, explained=True):
             entries: Iterable[Any] = own
             movements = (each for each in entries if not each[1])
-            for _, _, asset, amount, giver, _, _, taker, *_, cause, _, detail, subject, _ in movements:
+            for _, _, asset, amount, deliverer, _, _, receiver, *_, cause, _, detail, subject, _ in movements:
                 way = (
                     "allotment"
                     if cause == BusinessCause.ALLOTMENT
@@ -219,8 +219,8 @@ class Pairing:
                     if (cause in _SALE_CAUSES and detail == PRIVATE_SALE)
                     else ""
                 )
-                if way and account == giver:
-                    legs[subject, way].append(LegRow(giver, taker, asset, amount))
+                if way and account == deliverer:
+                    legs[subject, way].append(LegRow(deliverer, receiver, asset, amount))
         for subject, way in sorted(legs):
             if found := list(self._deals(way, legs[subject, way])):
                 yield subject, found
@@ -228,15 +228,17 @@ class Pairing:
     def _deals(self, way: str, legs: Sequence[LegRow]) -> Iterator[Deal]:
         sides: defaultdict[tuple[bytes, bytes], Deal] = defaultdict(lambda: Deal(way, [], []))
         for leg in legs:
-            giver, taker = self._holder(leg.giver), self._holder(leg.taker)
-            if giver == taker:  # A broker's customers trade with it, and with each other.
-                giver, taker = (x if customer_of(self._books, x) else self._holder(x) for x in (leg.giver, leg.taker))
-            if giver == taker:
+            deliverer, receiver = self._holder(leg.giver), self._holder(leg.taker)
+            if deliverer == receiver:  # A broker's customers trade with it, and with each other.
+                deliverer, receiver = (
+                    x if customer_of(self._books, x) else self._holder(x) for x in (leg.giver, leg.taker)
+                )
+            if deliverer == receiver:
                 continue
             if self.asset(leg.asset).kind is AssetKind.SECURITY:
-                sides[giver, taker].deliveries.append(leg)
+                sides[deliverer, receiver].deliveries.append(leg)
             else:
-                sides[taker, giver].payments.append(leg)
+                sides[receiver, deliverer].payments.append(leg)
         return (deal for deal in sides.values() if deal.deliveries and deal.payments)
 
 
@@ -285,7 +287,7 @@ class _Pricing:
         account = self._customers.get(account, account)
         return party_text(Books(self._read.scope.known(self._read.version, asset)), account)
 
-    def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:
+    def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[SettledTrade]:
         """Yield an instruction's trades as feed lines, without the fees that the reader may not see.
 
         If the instruction has retired, pass an earlier state that has it as ``books``.
@@ -295,30 +297,35 @@ class _Pricing:
         venue = self.name(row.place_of_trade) if row.place_of_trade else ""
         for part, (way, delivery, payment) in enumerate(_lines(self._pairing.of_instruction(books, key)), 1):
             terms = self._terms(delivery, payment)
-            trade = Trade(settled.time_ms, settled.height, venue, *terms, row.reference, row.trade_day, way, key, part)
+            trade = SettledTrade(
+                settled.time_ms, settled.height, venue, *terms, row.reference, row.trade_day, way, key, part
+            )
             yield self._label(trade, delivery)
 
-    def of_transactions(self, past: Past, height: int) -> Iterator[Trade]:
+    def of_transactions(self, past: Past, height: int) -> Iterator[SettledTrade]:
         time_ms, scope = past.index.time_at(height) or 0, self._read.scope
         for identifier, deals in self._pairing.of_transactions(past, height):
             for part, (way, delivery, payment) in enumerate(_lines(deals), 1):
                 if any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg):
                     yield self._label(
-                        Trade(time_ms, height, "", *self._terms(delivery, payment), "", 0, way, identifier, part),
+                        SettledTrade(
+                            time_ms, height, "", *self._terms(delivery, payment), "", 0, way, identifier, part
+                        ),
                         delivery,
                     )
 
-    def of_books(self, past: Past, height: int) -> Iterator[Trade]:
+    def of_books(self, past: Past, height: int) -> Iterator[SettledTrade]:
         if found := [each for each in trades_at(past.index, height) if may_read_trade(self._read.scope, *each[1:])]:
             time_ms, block = past.index.time_at(height) or 0, past.index.block_at(height) or b""
         for sale, _, book in found:
             delivery, payment = legs_of_sale(sale, book)
             terms, name = self._terms(delivery, payment), trade_id(height, sale.trade)
             yield self._label(
-                Trade(time_ms, height, self.name(book.venue), *terms, name, 0, "book", block, sale.trade), delivery
+                SettledTrade(time_ms, height, self.name(book.venue), *terms, name, 0, "book", block, sale.trade),
+                delivery,
             )
 
-    def of_sales(self, past: Past, height: int) -> Iterator[Trade]:
+    def of_sales(self, past: Past, height: int) -> Iterator[SettledTrade]:
         lines = [(sale, *line) for sale, deals in self._pairing.of_sales(past, height) for line in _lines(deals)]
         if not lines:
             return
@@ -329,14 +336,14 @@ class _Pricing:
                 self._read.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg
             ):
                 yield self._label(
-                    Trade(time_ms, height, "", *self._terms(delivery, payment), sale.hex(), 0, way, block, part),
+                    SettledTrade(time_ms, height, "", *self._terms(delivery, payment), sale.hex(), 0, way, block, part),
                     delivery,
                 )
 
-    def _label(self, trade: Trade, delivery: LegRow) -> Trade:
+    def _label(self, trade: SettledTrade, delivery: LegRow) -> SettledTrade:
         if self._label_of is None:
             return trade
-        values = {each.name: getattr(trade, each.name) for each in fields(Trade)}
+        values = {each.name: getattr(trade, each.name) for each in fields(SettledTrade)}
         seller, buyer = self._label_of(delivery.giver), self._label_of(delivery.taker)
         return LabelledTrade(**values, seller_label=seller, buyer_label=buyer)
 

@@ -19,7 +19,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import require_asset
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import find_party, party_text
-from p2pledger.oversight.reports.trades import Trade
+from p2pledger.oversight.reports.trades import SettledTrade
 from p2pledger.oversight.reports.transaction_formats import valid_number, valid_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
@@ -149,7 +149,7 @@ _TABLE: Final = (
 FIELDS: Final = tuple(ReportField(number, *field) for number, field in enumerate(_TABLE, 1))
 
 
-def is_debt(trade: Trade, cfi: str) -> bool | None:
+def is_debt(trade: SettledTrade, cfi: str) -> bool | None:
     """Return whether a security is debt, by its CFI code or else a Chinese ISIN's category letter; None if unknown."""
     return cfi.startswith("D") if cfi else {b"CND": True, b"CNE": False}.get(trade.security[:3])
 
@@ -163,8 +163,8 @@ def is_listed(venue: str) -> bool:
 
 
 def without_financing(
-    past: Past, read: Reading, settled: Iterable[Trade], is_financing: Callable[[Sequence[bytes]], bool]
-) -> Iterator[Trade]:
+    past: Past, read: Reading, settled: Iterable[SettledTrade], is_financing: Callable[[Sequence[bytes]], bool]
+) -> Iterator[SettledTrade]:
     """Leave out securities financing and collateral, which are not transactions (RTS 22, Article 2(5)).
 
     ``is_financing`` gets the identifiers of a trade's instructions.
@@ -178,7 +178,11 @@ def without_financing(
 
 
 def transaction_report(
-    read: Reading, settled: Iterable[Trade], *, party: bytes = b"", mics: Mapping[str, str] = MappingProxyType({})
+    read: Reading,
+    settled: Iterable[SettledTrade],
+    *,
+    party: bytes = b"",
+    mics: Mapping[str, str] = MappingProxyType({}),
 ) -> Iterator[ReportedTrade]:
     """Yield the RTS 22 report line of each trade.
 

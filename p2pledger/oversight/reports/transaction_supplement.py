@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.reading.access import Reading
-from p2pledger.oversight.reports.trades import Trade
+from p2pledger.oversight.reports.trades import SettledTrade
 from p2pledger.oversight.reports.transaction_formats import (
     DECIMALS,
     INDICATORS,
@@ -84,7 +84,7 @@ def _resaved(key: str) -> str:
 
 
 def completed_report(
-    read: Reading, settled: Iterable[Trade], supplement: Supplement, *, party: bytes, mics: Mapping[str, str]
+    read: Reading, settled: Iterable[SettledTrade], supplement: Supplement, *, party: bytes, mics: Mapping[str, str]
 ) -> Iterator[Any]:
     """Yield a ``CompletedTrade`` for each trade that the supplement does not exclude.
 
@@ -135,7 +135,7 @@ def completed_report(
             raise supplement.fault(key, f"{key[:60]!r} matches no trade, but resembles {meant!r}", "Write it exactly")
 
 
-def _changes_currency(trade: Trade, given: Mapping[int, str]) -> bool:
+def _changes_currency(trade: SettledTrade, given: Mapping[int, str]) -> bool:
     """Return whether the supplement's price currency (field 34) differs from the currency in which a trade was paid.
 
     A money such as USDC counts as the currency that its name contains.
@@ -144,7 +144,7 @@ def _changes_currency(trade: Trade, given: Mapping[int, str]) -> bool:
     return bool(money) and given.get(34, money) not in money
 
 
-def _completed(trade: Trade, line: ReportedTrade, given: Mapping[int, str], supplement: Supplement) -> Any:
+def _completed(trade: SettledTrade, line: ReportedTrade, given: Mapping[int, str], supplement: Supplement) -> Any:
     values = {number: getattr(line, name) for number, name in _OF_LEDGER.items()}
     if 28 in line.missing:
         values[28] = ""  # A trade date is no time.

@@ -65,7 +65,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     since_entry: defaultdict[str, list[int]] = defaultdict(list)
     since_due: defaultdict[str, list[int]] = defaultdict(list)
     named = lru_cache(partial(party_text, read.known))
-    told_at = lru_cache(65_536)(partial(_told_at, past))
+    told_at = lru_cache(65_536)(partial(_reported_at, past))
 
     @lru_cache(4_096)
     def due_ms_of(calendar: str, day: int, entry: Moment) -> int:
@@ -84,14 +84,14 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         if instructions.is_partial_settlement(each) or instructions.is_allocated(each):
             continue
         timeline, venue = Timeline(past, each.key, row, each.height), named(row.by)
-        told = timeline.first_failing() if timeline.last_failing else timeline.ended
-        if not told:
+        reported = timeline.first_failing() if timeline.last_failing else timeline.ended
+        if not reported:
             counts[venue]["waiting"] += 1
-        elif told > after and not (timeline.last_failing or row.final.height):
+        elif reported > after and not (timeline.last_failing or row.final.height):
             counts[venue]["cancelled"] += 1
-        elif told > after:
+        elif reported > after:
             counts[venue]["failed" if timeline.last_failing else "settled"] += 1
-            told_ms, is_measured = told_at(told)
+            told_ms, is_measured = told_at(reported)
             counts[venue]["measured"] += is_measured
             due_ms = due_ms_of(row.calendar, row.settle_day, row.entry)
             since_entry[venue].append(told_ms - row.entry.time_ms)
@@ -107,7 +107,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
     return tuple(lines)
 
 
-def _told_at(past: Past, height: int) -> tuple[int, bool]:
+def _reported_at(past: Past, height: int) -> tuple[int, bool]:
     """Return when a block's outcomes were reported, and whether the node measured that time."""
     made_ms = past.index.time_at(height) or 0
     timing = read_timing(past.index.path.parent.parent, height, past.index.block_at(height) or b"")

@@ -270,7 +270,9 @@ def _state_check(directory: Path, folders: list[Path], states: dict[str, tuple[s
         found = f"{folders[0].name} does not listen; its log ends with {last}"
         return [_check("health", True, found, "unless it is still starting: p2pledger node run", warning=True)]
     unwell = {
-        name: told for name, told in states.items() if told[0] not in HEALTHY_STATES or SIGNER_UNAVAILABLE in told[1]
+        name: reported
+        for name, reported in states.items()
+        if reported[0] not in HEALTHY_STATES or SIGNER_UNAVAILABLE in reported[1]
     }
     if not unwell:
         return [_check("health", True, f"healthy: {_joined(list(states), ', ')}")] if states else []

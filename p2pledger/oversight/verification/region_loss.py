@@ -44,7 +44,7 @@ def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any
             return None
         planned = _topology(manifest)
         seats = [_Seat(name, 1, planned.region_of(name)) for name in planned.nodes]
-        return _judged(seats, quorum_of(len(seats)), "the nodes of the manifest")
+        return _validated(seats, quorum_of(len(seats)), "the nodes of the manifest")
     if manifest is None and (directory / NETWORK_FILE).is_file():
         manifest = directory / NETWORK_FILE
     announced: Mapping[bytes, str] = {}
@@ -61,7 +61,7 @@ def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any
     ]
     # Under pow and pos one producer is enough.
     needed = 1 if genesis.engine in ("pow", "pos") else validators.quorum
-    return _judged(seats, needed, source, is_announced=manifest is None)
+    return _validated(seats, needed, source, is_announced=manifest is None)
 
 
 def _topology(manifest: Path) -> Topology:
@@ -80,7 +80,7 @@ async def _in_force(directory: Path, genesis: Genesis) -> tuple[Validators, str]
     return sets[0][1], f"the validators at height {height:,}"
 
 
-def _judged(seats: list[_Seat], needed: int, source: str, *, is_announced: bool = False) -> dict[str, Any]:
+def _validated(seats: list[_Seat], needed: int, source: str, *, is_announced: bool = False) -> dict[str, Any]:
     total = sum(seat.weight for seat in seats)
     names = sorted({seat.region for seat in seats if seat.region})
     weights = {name: sum(seat.weight for seat in seats if seat.region == name) for name in names}

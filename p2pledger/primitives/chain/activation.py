@@ -20,8 +20,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import RULES_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.field_types import Approval
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 from p2pledger.primitives.schema.properties import VALIDATION_ARTICLE, Command
+from p2pledger.primitives.schema.schemas import ASCENDING, Operation, within
 
 _MAX_APPROVALS: Final = 1_024
 

@@ -6,8 +6,8 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import PublicKey
-from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import Operation, within
 
 MAX_LATENCY_MS: Final = 86_400_000
 

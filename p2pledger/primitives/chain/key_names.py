@@ -8,7 +8,7 @@ from unicodedata import ucd_3_2_0 as unicode
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import PublicKey
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Messages between nodes, and between a client and a node (docs/reference/protocol/network.md).
 
 Each message is the payload of one frame. It is a frozen value with a type number, and its fields are its schema
-(``schema/forms.py``). ``encode`` and ``decode_message`` are the only entry points. Objects that are hashed or signed
+(``schema/schemas.py``). ``encode`` and ``decode_message`` are the only entry points. Objects that are hashed or signed
 (blocks, votes, batches) travel as bytes, so that the receiver hashes exactly what was sent.
 """
 
@@ -20,7 +20,7 @@ from p2pledger.primitives.hashing import BATCH_HEAD_TAG, PAYLOAD_HEAD_TAG, PAYLO
 from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Digest
 from p2pledger.primitives.schema.fields import Shape
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.schemas import (
     SchemaRecord,
     generate_function,
     plain_shapes,

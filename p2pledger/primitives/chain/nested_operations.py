@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.drafts import PostDraft
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def with_drafts_expanded(operations: Iterable[Operation]) -> Iterator[Operation]:

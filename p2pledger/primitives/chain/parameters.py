@@ -15,7 +15,7 @@ from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import suggest_name
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 MAX_GAS: Final = 3_000_000
 """The maximum sum of the gas limits in one transaction."""

@@ -28,7 +28,15 @@ from p2pledger.primitives.names import AssetKind, stake_id
 from p2pledger.primitives.policies import MAX_POLICY_KEYS, Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, Approval, AssetName, PublicKey, Reference, Salt
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.properties import (
+    OWN_ACCOUNTS_ARTICLE,
+    OWN_REGISTER_ARTICLE,
+    VALIDATION_ARTICLE,
+    ArticleTerms,
+    Command,
+    Work,
+)
+from p2pledger.primitives.schema.schemas import (
     ASCENDING,
     Operation,
     Record,
@@ -38,14 +46,6 @@ from p2pledger.primitives.schema.forms import (
     trusted_decoder_of,
     values_of,
     within,
-)
-from p2pledger.primitives.schema.properties import (
-    OWN_ACCOUNTS_ARTICLE,
-    OWN_REGISTER_ARTICLE,
-    VALIDATION_ARTICLE,
-    ArticleTerms,
-    Command,
-    Work,
 )
 
 _MAX_OPERATION_CODE: Final = 255

@@ -16,7 +16,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.hashing import VALIDATORS_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import PublicKey
-from p2pledger.primitives.schema.forms import SchemaRecord, within
+from p2pledger.primitives.schema.schemas import SchemaRecord, within
 
 
 def max_faulty_weight(total_weight: int) -> int:

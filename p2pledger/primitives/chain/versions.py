@@ -7,7 +7,7 @@ compares version numbers:
     if Gate.STRICT_LEI.applies(rules_version): ...  # anywhere else
     if (rules_version >= GATE_STRICT_LEI) ...       # in C, from the generated ``numbers.h``
 
-New operations, fields and enumeration members need no gate: their schemas state their versions (``schema/forms.py``).
+New operations, fields and enumeration members need no gate: their schemas state their versions (``schema/schemas.py``).
 """
 
 from __future__ import annotations

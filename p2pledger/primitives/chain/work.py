@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 
 from p2pledger.primitives.chain.transactions import Transfer, all_operations
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 
 SCHEDULED_TASK_WORK: Final = 400
 """The work that one unit of a block's budget for scheduled tasks (``due_per_block``) stands for."""

@@ -13,8 +13,8 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.schema.fields import added_in
-from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import SERVICING_ARTICLE, Amends, Command, Work
+from p2pledger.primitives.schema.schemas import Operation, within
 from p2pledger.primitives.text.rates import NO_RATE
 
 

@@ -31,21 +31,21 @@ def divide_round_half_up(above: int, below: int) -> int:
     return (2 * above + below) // (2 * below)
 
 
-def share_rounded_down(asked: int, pool: int, demand: int, step: int) -> tuple[int, int]:
+def share_rounded_down(requested: int, pool: int, demand: int, step: int) -> tuple[int, int]:
     """Return a bid's pro rata share of ``pool``, rounded down to a multiple of ``step``, and the remainder.
 
-    ``asked`` and ``pool`` are multiples of ``step``. The remainder is below ``demand``, and ranks the bids: those with
-    the largest remainders get one more step each.
+    ``requested`` and ``pool`` are multiples of ``step``. The remainder is below ``demand``, and ranks the bids: those
+    with the largest remainders get one more step each.
     """
-    steps, remainder = divmod(asked // step * pool, demand)
+    steps, remainder = divmod(requested // step * pool, demand)
     return steps * step, remainder
 
 
-def share_rounded_half_up(asked: int, pool: int, demand: int, step: int) -> int:
+def share_rounded_half_up(requested: int, pool: int, demand: int, step: int) -> int:
     """Return a bid's pro rata share of ``pool``, rounded to the nearest multiple of ``step`` (SEBI ICDR, Schedule
     XV).
     """
-    return divide_round_half_up(asked * pool, demand * step) * step
+    return divide_round_half_up(requested * pool, demand * step) * step
 
 
 def basis_points_filled(pool: int, demand: int) -> int:
@@ -53,9 +53,9 @@ def basis_points_filled(pool: int, demand: int) -> int:
     return divide_round_up(pool * ALL_BASIS_POINTS, demand)
 
 
-def share_rounded_up(asked: int, basis_points: int, step: int) -> int:
+def share_rounded_up(requested: int, basis_points: int, step: int) -> int:
     """Return the award of a bid at the highest accepted rate, rounded up to a multiple of ``step``."""
-    return divide_round_up(asked * basis_points, ALL_BASIS_POINTS * step) * step
+    return divide_round_up(requested * basis_points, ALL_BASIS_POINTS * step) * step
 
 
 def bidder_cap(offered: int, percent: int, net_long: int = 0) -> int:

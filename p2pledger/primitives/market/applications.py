@@ -8,8 +8,8 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
-from p2pledger.primitives.schema.forms import Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import Operation, SchemaRecord, within
 
 MAX_VALUE_BYTES: Final = 32_768
 """The limit on a stored value, and on the arguments of a call, a query or a wake-up."""

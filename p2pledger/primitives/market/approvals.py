@@ -15,8 +15,8 @@ from p2pledger.primitives.market.drafts import MAX_DRAFT_BYTES, MAX_DRAFT_OPERAT
 from p2pledger.primitives.policies import MAX_POLICY_KEYS
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import Operation, since, within
 
 MAX_STEPS: Final = 10_000
 MAX_STEP_OPERATIONS: Final = MAX_DRAFT_OPERATIONS + 1

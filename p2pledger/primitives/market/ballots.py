@@ -9,8 +9,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, within
 
 MAX_CLASSES: Final = 8
 MAX_CANDIDATES: Final = 32

@@ -15,8 +15,8 @@ from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Price, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import ASCENDING, Operation, within
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 MAX_DEALERS: Final = 32

@@ -11,8 +11,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Instruct, Leg
 from p2pledger.primitives.schema.field_types import Account, Day, Digest
-from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import Command
+from p2pledger.primitives.schema.schemas import Operation, within
 
 PREFIX_BYTES: Final = 8
 MAX_LIST_BYTES: Final = 1_024 * PREFIX_BYTES

@@ -24,8 +24,8 @@ from p2pledger.primitives.schema.field_types import (
     UtcOffset,
     Weekday,
 )
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, SchemaRecord, limit_raised, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role
+from p2pledger.primitives.schema.schemas import ASCENDING, Operation, SchemaRecord, limit_raised, since, within
 
 AS_ON_OTHER_DAYS: Final = 1_440
 """The ``settlement_minute`` of a half-day that has no settlement time of its own."""

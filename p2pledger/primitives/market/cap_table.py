@@ -13,8 +13,8 @@ from p2pledger.primitives.market.vesting import MAX_CONDITIONS, Allocation, Vest
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Price
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, since, within, zero_is
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, since, within, zero_is
 
 MAX_CLASSES: Final = 32
 MAX_POOLS: Final = 32

@@ -28,7 +28,7 @@ from p2pledger.primitives.market.cap_table import (
     VestRecord,
 )
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
-from p2pledger.primitives.schema.forms import Operation, operation_name, within
+from p2pledger.primitives.schema.schemas import Operation, operation_name, within
 
 MAX_CERTIFICATES: Final = 64
 """The maximum number of live certificates for one holding; further shares are consolidated. It bounds the work of a

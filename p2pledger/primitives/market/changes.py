@@ -31,7 +31,8 @@ from p2pledger.primitives.schema.field_types import (
     RegisterCode,
     TimeMs,
 )
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.properties import Amends
+from p2pledger.primitives.schema.schemas import (
     ASCENDING,
     OPTIONAL,
     SchemaRecord,
@@ -44,7 +45,6 @@ from p2pledger.primitives.schema.forms import (
     within,
     zero_is,
 )
-from p2pledger.primitives.schema.properties import Amends
 
 _DAY_S: Final = 86_400
 

@@ -11,8 +11,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, Operation, within
 
 MAX_NAME_BYTES: Final = 48
 MAX_DATA_BYTES: Final = 32_768

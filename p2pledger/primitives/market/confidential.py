@@ -24,8 +24,8 @@ from p2pledger.primitives.schema.field_types import (
     Salt,
     TimeMs,
 )
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, within, zero_is
 
 BOX_BYTES: Final = 745
 MAX_INPUTS: Final = 4

@@ -12,8 +12,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Rate, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, since, within
 
 _CONTRACTS_ARTICLE: Final = ArticleTerms(6, "owners make contracts, and publishers tell them prices")
 

@@ -11,8 +11,8 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
-from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import Operation, within
 
 
 class LimitKind(IntEnum):

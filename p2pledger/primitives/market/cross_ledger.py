@@ -16,7 +16,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import CROSS_PART_TAG, CROSS_SALT_TAG, CROSS_TRADE_TAG, tagged_hash
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import (
     ASCENDING,
     OPTIONAL,
     Operation,
@@ -26,7 +27,6 @@ from p2pledger.primitives.schema.forms import (
     values_of,
     within,
 )
-from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_LEDGERS: Final = 8

@@ -14,8 +14,8 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import Account, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, since, within
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_DRAFT_OPERATIONS: Final = 32

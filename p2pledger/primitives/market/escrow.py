@@ -11,8 +11,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Command, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, within
 
 _MAX_SIGNERS: Final = 16
 

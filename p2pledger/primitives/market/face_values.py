@@ -7,8 +7,8 @@ from typing import ClassVar
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, AssetName, Price
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import OWN_REGISTER_ARTICLE, Amends, Command, Work
+from p2pledger.primitives.schema.schemas import Operation
 
 
 @dataclass(frozen=True, slots=True)

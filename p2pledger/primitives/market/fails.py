@@ -11,8 +11,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Rate, Reference
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 
 

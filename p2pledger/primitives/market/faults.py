@@ -6,8 +6,8 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import Operation, within
 
 TASK_BYTES: Final = 41
 """The size of a scheduled task's identifier, which is its key in the queue: time, kind and reference."""

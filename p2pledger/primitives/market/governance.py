@@ -14,8 +14,8 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, PublicKey, Reference, Salt, Signature
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, within
 
 MAX_OPTIONS: Final = 8
 MAX_CHANGES: Final = 64

@@ -21,8 +21,8 @@ from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest, TermVersions, encode_terms
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, since, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, in_smallest_units, since, within
 
 MAX_LEGS: Final = 2_048
 """The maximum number of legs in one instruction."""

@@ -14,8 +14,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
 from p2pledger.primitives.schema.properties import OWN_REGISTER_ARTICLE, Amends, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, Operation, within, zero_is
 
 PARTS_PER_MILLION: Final = 1_000_000
 _CFI_PATTERN: Final = re.compile(r"[ECDRFOSHIJKLTM][A-Z]{5}")

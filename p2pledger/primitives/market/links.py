@@ -22,7 +22,6 @@ from p2pledger.primitives.schema.field_types import (
     Salt,
     TimeMs,
 )
-from p2pledger.primitives.schema.forms import Operation, in_smallest_units, zero_is
 from p2pledger.primitives.schema.properties import (
     OWN_ACCOUNTS_ARTICLE,
     OWN_REGISTER_ARTICLE,
@@ -31,6 +30,7 @@ from p2pledger.primitives.schema.properties import (
     Command,
     Work,
 )
+from p2pledger.primitives.schema.schemas import Operation, in_smallest_units, zero_is
 
 _LINKING_ARTICLE: Final = ArticleTerms(15, "depositories link their own register only", keeper=True)
 

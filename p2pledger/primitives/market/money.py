@@ -14,8 +14,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Amends, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, since, within
 
 
 class MoneyKind(IntEnum):

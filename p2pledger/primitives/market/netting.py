@@ -12,8 +12,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, TimeOfDay
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, in_smallest_units, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, in_smallest_units, within
 
 _Market: TypeAlias = Annotated[str, within(1, 16)]
 

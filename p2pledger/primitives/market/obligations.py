@@ -6,8 +6,8 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation
 
 _DEBTS_ARTICLE: Final = ArticleTerms(27, "parties pay, set off and write off their own debts")
 

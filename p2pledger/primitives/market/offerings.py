@@ -25,8 +25,8 @@ from p2pledger.primitives.schema.field_types import (
     TimeMs,
     Topic,
 )
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, within
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_BIDS: Final = 16

@@ -8,8 +8,8 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Command, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, since, within
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from hashlib import sha256
 from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.policies import SUSPENDED_POLICY
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def salt_of(*key: Value) -> bytes:

@@ -40,7 +40,7 @@ from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.market.restrictions import RESTRICTION_OPERATIONS
 from p2pledger.primitives.market.rscoin import RSCOIN_OPERATIONS
 from p2pledger.primitives.market.trading import TRADING_OPERATIONS
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     # Governance, from 18.

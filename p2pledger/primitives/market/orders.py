@@ -15,8 +15,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, up_to, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, since, up_to, within, zero_is
 
 
 class Power(IntEnum):

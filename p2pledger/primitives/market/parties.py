@@ -29,7 +29,8 @@ from p2pledger.primitives.schema.field_types import (
     TimeMs,
     Topic,
 )
-from p2pledger.primitives.schema.forms import (
+from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import (
     ASCENDING,
     OPTIONAL,
     Operation,
@@ -38,7 +39,6 @@ from p2pledger.primitives.schema.forms import (
     within,
     zero_is,
 )
-from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
 
 _LEI_PATTERN: Final = re.compile(r"[0-9A-Z]{18}[0-9]{2}")
 _INVALID_CHECK_DIGITS: Final = ("00", "01", "99")

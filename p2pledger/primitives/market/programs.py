@@ -9,8 +9,8 @@ from p2pledger.primitives.chain.parameters import CALL_WORK, MAX_GAS, WAKE_UP_GA
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, within
 
 ADDRESS_BYTES: Final = 20
 DEFAULT_GAS: Final = 1_000_000

@@ -11,8 +11,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Digest
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role
+from p2pledger.primitives.schema.schemas import ASCENDING, Operation, within
 
 _MAX_GUARDIANS: Final = 8
 _MAX_TIME_LOCK_HOURS: Final = 90 * 24

@@ -13,8 +13,8 @@ from p2pledger.primitives.market.actions import AnnounceAction
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Day, Price, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, since, within
 from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, SERVICING_ARTICLE, Command
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, since, within
 
 MAX_OPTIONS: Final = 3
 

@@ -28,7 +28,7 @@ from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 MAX_ENTRIES: Final = 64
 """How often the same instruction can be cancelled and entered again."""

@@ -17,8 +17,8 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, SchemaRecord, since, within, zero_is
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, SchemaRecord, since, within, zero_is
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 

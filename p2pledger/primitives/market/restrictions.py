@@ -14,8 +14,8 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Price, Rate, Reference, Salt, TimeMs
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within, zero_is
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, within, zero_is
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_FOUNDERS: Final = 128

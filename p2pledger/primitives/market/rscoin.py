@@ -15,8 +15,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, PublicKey, Signature
-from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import Operation, within
 
 SHARD_SIZE: Final = 4
 QUORUM: Final = 3

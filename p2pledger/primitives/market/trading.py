@@ -15,8 +15,8 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, AssetName, Price, Rate, Reference, Salt, TimeOfDay
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_SYMBOL_BYTES: Final = 16

@@ -21,7 +21,7 @@ from typing import Annotated, Final, NamedTuple, TypeAlias
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Amount, Day
-from p2pledger.primitives.schema.forms import within, zero_is
+from p2pledger.primitives.schema.schemas import within, zero_is
 from p2pledger.primitives.text.dates import day_of_text, day_text
 
 MAX_CONDITIONS: Final = 128

@@ -14,7 +14,7 @@ from p2pledger.primitives.notation.parser import parse_field, parse_with_kept, r
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.amendments import TermVersions, changed_terms, key_fields, term_fields
 from p2pledger.primitives.schema.fields import Account, Field
-from p2pledger.primitives.schema.forms import Operation, operation_name, schema_of
+from p2pledger.primitives.schema.schemas import Operation, operation_name, schema_of
 from p2pledger.primitives.text.dates import time_text
 
 _AmendmentT = TypeVar("_AmendmentT")

@@ -36,7 +36,7 @@ from p2pledger.primitives.schema.fields import (
     UtcOffset,
     Weekday,
 )
-from p2pledger.primitives.schema.forms import ListOf, Record, Row, SchemaFields
+from p2pledger.primitives.schema.schemas import ListOf, Record, Row, SchemaFields
 from p2pledger.primitives.text.dates import WEEKDAYS
 
 PlainValue: TypeAlias = Any

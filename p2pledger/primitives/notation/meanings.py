@@ -19,7 +19,7 @@ from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of, 
 from p2pledger.primitives.notation.operations import format_value
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema import fields as f
-from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema import schemas
 from p2pledger.primitives.schema.amendments import GUARD_FIELDS
 
 _PLACEHOLDERS: Final[Mapping[type[f.Field], str]] = {
@@ -74,8 +74,8 @@ def _docstrings(module: str) -> dict[tuple[str, str], str]:
 
 def placeholder(field: f.Field) -> str:
     """Return the word that stands for a field's value in a command's help, such as PARTY."""
-    if isinstance(field, forms.ListOf):
-        return "LIST" if isinstance(field.item, forms.Record | forms.Row) else f"{placeholder(field.item)},..."
+    if isinstance(field, schemas.ListOf):
+        return "LIST" if isinstance(field.item, schemas.Record | schemas.Row) else f"{placeholder(field.item)},..."
     return next((_PLACEHOLDERS[kind] for kind in type(field).__mro__ if kind in _PLACEHOLDERS), "HEX")
 
 
@@ -101,7 +101,7 @@ def _join_values(plain: PlainValue) -> str:
     return str(plain)
 
 
-def note_on_omitted_terms(kind: type[forms.Operation]) -> str:
+def note_on_omitted_terms(kind: type[schemas.Operation]) -> str:
     """Return the help's sentences on the omitted terms of an amendment; empty for other operations."""
     if kind.amends is None:
         return ""
@@ -121,11 +121,11 @@ def field_help(kind: type[Any], field: f.Field, form: str = "") -> str:
 def _short_format(field: f.Field) -> str:
     """Return the part of a field's format that its placeholder does not convey."""
     match field:
-        case forms.ListOf(item=forms.Record() | forms.Row() as item):
+        case schemas.ListOf(item=schemas.Record() | schemas.Row() as item):
             if is_time_record(item):
                 return f"items {describe_expected(item)}, separated by commas"
             return f"each is {','.join(part.name for part in item.form)}; separate them with semicolons"
-        case forms.ListOf():
+        case schemas.ListOf():
             return f"each is {form}" if (form := _short_format(field.item)) else ""
         case f.Amount() if field.counted and not field.of:
             return describe_expected(field)

@@ -14,7 +14,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text, is_valid_isin
 from p2pledger.primitives.notation.descriptions import PlainValue
 from p2pledger.primitives.notation.splitting import split_items, split_record
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record
 from p2pledger.primitives.text.prices import PRICE_SCALE
 from p2pledger.primitives.text.rates import NO_RATE
 

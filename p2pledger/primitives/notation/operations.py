@@ -43,7 +43,7 @@ from p2pledger.primitives.notation.values import (
 )
 from p2pledger.primitives.schema.amendments import is_term
 from p2pledger.primitives.schema.fields import AssetName, Blob, Field, Salt, Text
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row, SchemaFields
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row, SchemaFields
 
 # From texts -------------------------------------------------------------------------------------------------------
 
@@ -114,14 +114,14 @@ def format_operation_fields(operation: Operation, names: Names) -> dict[str, Pla
 
 
 def format_fields(
-    form: SchemaFields, values: Mapping[str, Any], names: Names, around: bytes = b""
+    schema: SchemaFields, values: Mapping[str, Any], names: Names, around: bytes = b""
 ) -> dict[str, PlainValue]:
     """Like ``format_operation_fields``, for any schema. ``around`` is the asset of amounts without an asset field."""
     return {
         field.name: format_value(
-            field, values[field.name], names, asset=find_asset_of(form, field, values, names) or around
+            field, values[field.name], names, asset=find_asset_of(schema, field, values, names) or around
         )
-        for field in form
+        for field in schema
     }
 
 
@@ -132,8 +132,8 @@ def format_value(field: Field, value: Any, names: Names, *, asset: bytes = b"") 
             return [format_value(field.item, item, names, asset=asset) for item in value]
         case Record() if is_time_record(field):
             defaults = defaults_of(field.kind)
-            told = [part for part in field.form if getattr(value, part.name) != defaults.get(part.name)]
-            return " ".join([str(format_value(part, getattr(value, part.name), names)) for part in told])
+            reported = [part for part in field.form if getattr(value, part.name) != defaults.get(part.name)]
+            return " ".join([str(format_value(part, getattr(value, part.name), names)) for part in reported])
         case Record():
             parts = {part.name: getattr(value, part.name) for part in field.form}
             return format_fields(field.form, parts, names, asset)

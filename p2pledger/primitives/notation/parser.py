@@ -32,7 +32,7 @@ from p2pledger.primitives.notation.omissions import require_stated_terms
 from p2pledger.primitives.notation.quoting import quote_names
 from p2pledger.primitives.notation.splitting import split_items, split_record, split_time_record
 from p2pledger.primitives.notation.values import Names, default_salt, operation_kind, parse_scalar
-from p2pledger.primitives.schema import forms
+from p2pledger.primitives.schema import schemas
 from p2pledger.primitives.schema.fields import (
     Account,
     Amount,
@@ -53,7 +53,7 @@ from p2pledger.primitives.schema.fields import (
     Text,
     TimeMs,
 )
-from p2pledger.primitives.schema.forms import Operation, SchemaFields, operation_name
+from p2pledger.primitives.schema.schemas import Operation, SchemaFields, operation_name
 from p2pledger.primitives.text.typed_text import NoteCallback
 
 _MAX_LAYOUTS: Final = 64
@@ -74,7 +74,7 @@ _RECURRING: Final = (
 _RATIO_FIELDS: Final = ("kind", "amount", "per", "year_days")
 """The terms of a corporate action that decide whether it needs a rounding or a rate."""
 _NO_NAMES: Final = Names()
-_COMPOUND: Final = (forms.ListOf, forms.Record, forms.Row)
+_COMPOUND: Final = (schemas.ListOf, schemas.Record, schemas.Row)
 _ACCOUNT_PREFIX: Final = re.compile(r"\s*[0-9a-fA-F]{4,63}\s*")
 _DECIMAL: Final = re.compile(r"([0-9]{1,20})(?:\.([0-9]{1,18}))?")
 
@@ -86,11 +86,11 @@ class _Abbreviated(Exception):
 class _Context:
     """The state of one call."""
 
-    __slots__ = ("allows_abbreviations", "is_decodable", "names", "salt", "say")
+    __slots__ = ("allows_abbreviations", "echo", "is_decodable", "names", "salt")
 
-    def __init__(self, names: Names, say: NoteCallback, allows_abbreviations: bool = True) -> None:
+    def __init__(self, names: Names, echo: NoteCallback, allows_abbreviations: bool = True) -> None:
         self.names = names
-        self.say = say
+        self.echo = echo
         self.allows_abbreviations = allows_abbreviations
         self.salt = b""
         self.is_decodable = True
@@ -104,15 +104,15 @@ _AssetFinder: TypeAlias = Callable[[dict[str, Any], Names], bytes]
 
 def parse_operation(name: str, fields: Mapping[str, PlainValue], names: Names, salt: bytes = b"") -> Operation:
     """Build the named operation from these fields. ``salt`` (16 bytes) fills a salt that no reference gives."""
-    return _parse_operation(name, fields, _Context(names, names.say), salt)
+    return _parse_operation(name, fields, _Context(names, names.echo), salt)
 
 
 def try_parse_operation(
-    name: str, fields: Mapping[str, PlainValue], names: Names, say: NoteCallback, salt: bytes
+    name: str, fields: Mapping[str, PlainValue], names: Names, echo: NoteCallback, salt: bytes
 ) -> Operation | None:
     """Like ``parse_operation``, before abbreviations are looked up: return None for one, and for invalid input.
 
-    ``say`` gets the notes only after a success, so that a second attempt does not repeat them.
+    ``echo`` gets the notes only after a success, so that a second attempt does not repeat them.
     """
     notes: list[str] = []
     try:
@@ -120,7 +120,7 @@ def try_parse_operation(
     except (_Abbreviated, InvalidInput):
         return None
     for note in notes:
-        say(note)
+        echo(note)
     return operation
 
 
@@ -128,7 +128,7 @@ def parse_with_kept(
     kind: type[Any], fields: Mapping[str, PlainValue], names: Names, salt: bytes, kept: Mapping[str, Any]
 ) -> Any:
     """Build an operation or a governance change. ``kept`` has parsed values, which replace omitted fields' defaults."""
-    form, context = forms.schema_of(kind), _Context(names, names.say)
+    form, context = schemas.schema_of(kind), _Context(names, names.echo)
     salts = {field.name: salt for field in form if salt and isinstance(field, Salt)}
     values = {**salts, **defaults_of(kind), **kept}
     require_known_fields(tuple(fields), [field.name for field in form])
@@ -152,12 +152,12 @@ def parse_field(field: Field, plain: PlainValue, names: Names, *, asset: bytes =
     """Parse one field. An amount is in units of ``asset`` or, without one, in smallest units."""
     if not isinstance(field, _COMPOUND):
         return parse_scalar(field, plain, names, asset)
-    return _compound_parser(field)(plain, _Context(names, names.say), asset)
+    return _compound_parser(field)(plain, _Context(names, names.echo), asset)
 
 
 def single_value_parser(field: Field, names: Names) -> Callable[[PlainValue, bytes], Any]:
     """Return a function like ``parse_field``, for many values of one field. Its second argument is ``asset``."""
-    parse_value, context = _value_parser(field), _Context(names, names.say)
+    parse_value, context = _value_parser(field), _Context(names, names.echo)
 
     def parse(plain: PlainValue, asset: bytes) -> Any:
         value = parse_value(plain, context, asset)
@@ -220,13 +220,13 @@ def _operation_parser(name: str) -> tuple[type[Operation], _Parser]:
     return kind, _table_parser(kind.form, kind)
 
 
-def _table_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
+def _table_parser(schema: SchemaFields, kind: type[Any] | None) -> _Parser:
     """Return a parser that turns a table of fields into a record of ``kind``, or without one, into a tuple."""
-    order = [field.name for field in form]
+    order = [field.name for field in schema]
     defaults = defaults_of(kind) if kind else {}
     construct = kind and generate_constructor(kind, ["values"], [f"values[{name!r}]" for name in order], {})
     check = getattr(kind, "check", None)
-    all_steps = [(field.name, _field_parser(field), _asset_finder(form, field)) for field in _parsing_order(form)]
+    all_steps = [(field.name, _field_parser(field), _asset_finder(schema, field)) for field in _parsing_order(schema)]
 
     @lru_cache(_MAX_LAYOUTS)
     def layout(given: tuple[str, ...], has_salt: bool) -> tuple[dict[str, Any], bool, list[str], list[Any]]:
@@ -234,14 +234,14 @@ def _table_parser(form: SchemaFields, kind: type[Any] | None) -> _Parser:
         require_known_fields(given, order)
         omitted = {}
         salts = []
-        for field in form:
+        for field in schema:
             if field.name in given:
                 continue
             if has_salt and isinstance(field, Salt):
                 salts.append(field.name)
             else:
                 omitted[field.name] = defaults[field.name] if field.name in defaults else _value_if_omitted(field)
-        is_decodable = all(_is_decodable(field, omitted[field.name]) for field in form if field.name in omitted)
+        is_decodable = all(_is_decodable(field, omitted[field.name]) for field in schema if field.name in omitted)
         return omitted, is_decodable, salts, [step for step in all_steps if step[0] in given]
 
     def parse(table: PlainValue, context: _Context, outer_asset: bytes) -> Any:
@@ -272,23 +272,23 @@ def require_known_fields(given: tuple[str, ...], known: list[str]) -> None:
             raise InvalidInput(f"there is no field {name!r}", hint=hint, code="unknown_field")
 
 
-def _asset_finder(form: SchemaFields, field: Field) -> _AssetFinder | None:
+def _asset_finder(schema: SchemaFields, field: Field) -> _AssetFinder | None:
     """Return a function that finds the asset of a field's amounts among the record's values, if it can have one."""
-    if not any(isinstance(part, Amount) for part, _ in forms.walk_fields((field,))):
+    if not any(isinstance(part, Amount) for part, _ in schemas.walk_fields((field,))):
         return None
-    assets = [part.name for part in form if isinstance(part, AssetName)]
+    assets = [part.name for part in schema if isinstance(part, AssetName)]
     if len(assets) > 1 or (isinstance(field, Amount) and field.of):
-        return partial(find_asset_of, form, field)
+        return partial(find_asset_of, schema, field)
     if assets:
         return lambda values, names: values[assets[0]]
     return None
 
 
-def find_asset_of(form: SchemaFields, field: Field, values: Mapping[str, Any], names: Names) -> bytes:
+def find_asset_of(schema: SchemaFields, field: Field, values: Mapping[str, Any], names: Names) -> bytes:
     """Like ``asset_of_amount``, but return no asset for an amount that applies to monies with different decimals."""
     if len({names.decimals.get(each) for each in _cash_leg_assets(field, values)}) > 1:
         return b""  # One count of smallest units applies to all of them.
-    return asset_of_amount(form, field, values)
+    return asset_of_amount(schema, field, values)
 
 
 def _field_parser(field: Field) -> _Parser:
@@ -318,16 +318,20 @@ def _compound_parser(field: Field) -> _Parser:
 def _quote_party_names(field: Field, plain: PlainValue, names: Names) -> PlainValue:
     if isinstance(plain, str):
         return quote_names(plain, names.names_within(plain))
-    if isinstance(plain, list) and isinstance(field, forms.ListOf) and isinstance(field.item, forms.Record | forms.Row):
+    if (
+        isinstance(plain, list)
+        and isinstance(field, schemas.ListOf)
+        and isinstance(field.item, schemas.Record | schemas.Row)
+    ):
         return [_quote_party_names(field.item, item, names) for item in plain]
     return plain
 
 
 def _value_parser(field: Field) -> _Parser:
     match field:
-        case forms.Record() | forms.Row():
+        case schemas.Record() | schemas.Row():
             return _record_parser(field)
-        case forms.ListOf():
+        case schemas.ListOf():
             return partial(_parse_list, field, _value_parser(field.item))
         case Account():
             return partial(_parse_account, field)
@@ -340,8 +344,8 @@ def _value_parser(field: Field) -> _Parser:
     return partial(_parse_text, field) if type(field) is Text else partial(_parse_any, field)
 
 
-def _record_parser(field: forms.Record | forms.Row) -> _Parser:
-    parse_table = _table_parser(field.form, field.kind if isinstance(field, forms.Record) else None)
+def _record_parser(field: schemas.Record | schemas.Row) -> _Parser:
+    parse_table = _table_parser(field.form, field.kind if isinstance(field, schemas.Record) else None)
     order = [part.name for part in field.form]
     has_only_times = is_time_record(field)
 
@@ -359,8 +363,8 @@ def _record_parser(field: forms.Record | forms.Row) -> _Parser:
 
 def _parse_any(field: Field, plain: PlainValue, context: _Context, asset: bytes) -> Any:
     names = context.names
-    if names.say is not context.say:
-        names = replace(names, say=context.say)
+    if names.echo is not context.echo:
+        names = replace(names, echo=context.echo)
     value = parse_scalar(field, plain, names, asset)
     is_checked = type(value) in (int, bytes) and not isinstance(field, OperationCode)
     if not (is_checked or _is_decodable(field, value)):
@@ -381,7 +385,7 @@ def _caching_parser(field: Field) -> _Parser:
             return _parse_any(field, plain, context, asset)
         value, notes, is_decodable = parse_text(plain)
         for note in notes:
-            context.say(note)
+            context.echo(note)
         if not is_decodable:
             context.is_decodable = False
         return value
@@ -389,7 +393,7 @@ def _caching_parser(field: Field) -> _Parser:
     return parse
 
 
-def _parse_list(field: forms.ListOf, parse_item: _Parser, plain: PlainValue, context: _Context, asset: bytes) -> Any:
+def _parse_list(field: schemas.ListOf, parse_item: _Parser, plain: PlainValue, context: _Context, asset: bytes) -> Any:
     written = plain if type(plain) is list else split_items(field, plain)
     items = []
     for item in written:
@@ -430,7 +434,7 @@ def _parse_text(field: Text, plain: PlainValue, context: _Context, asset: bytes)
     return _parse_any(field, plain, context, asset)
 
 
-def _check_list(field: forms.ListOf, items: list[Any]) -> tuple[Any, ...]:
+def _check_list(field: schemas.ListOf, items: list[Any]) -> tuple[Any, ...]:
     """Return a list's parsed items, sorted if it must ascend. Raises InvalidInput for a wrong count or a repeat."""
     if not field.least <= len(items) <= field.most:
         raise InvalidInput(
@@ -450,29 +454,29 @@ def _sort_key(value: Any) -> Any:
     return value
 
 
-def _parsing_order(form: SchemaFields) -> list[Field]:
+def _parsing_order(schema: SchemaFields) -> list[Field]:
     """Return the assets first and the amounts last, because an amount is written with its asset's decimals."""
-    return sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName))
+    return sorted(schema, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName))
 
 
-def asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
+def asset_of_amount(schema: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
     """Return the asset that an amount field is counted in.
 
     It comes from the field named by ``field.of``, else from the nearest asset field before the amount, else from the
     first one after it.
     """
     if isinstance(field, Amount) and field.of:
-        match next(part for part in form if part.name == field.of):
-            case forms.ListOf():
+        match next(part for part in schema if part.name == field.of):
+            case schemas.ListOf():
                 return min(_cash_leg_assets(field, values), default=b"")
             case Instrument():
-                register = next(part.name for part in form if isinstance(part, RegisterCode))
+                register = next(part.name for part in schema if isinstance(part, RegisterCode))
                 return bytes(values[field.of] + values[register])
             case _:
                 return bytes(values[field.of])
-    at = form.index(field)
-    before = [part.name for part in form[:at] if isinstance(part, AssetName) and values.get(part.name)]
-    after = [part.name for part in form[at:] if isinstance(part, AssetName) and values.get(part.name)]
+    at = schema.index(field)
+    before = [part.name for part in schema[:at] if isinstance(part, AssetName) and values.get(part.name)]
+    after = [part.name for part in schema[at:] if isinstance(part, AssetName) and values.get(part.name)]
     return bytes(values[before[-1] if before else after[0]]) if before or after else b""
 
 
@@ -491,7 +495,7 @@ def _has_isin(asset: bytes) -> bool:
 def _value_if_omitted(field: Field) -> Any:
     if getattr(field, "optional", False):
         return b""
-    if isinstance(field, Text | forms.ListOf | Blob) and field.least == 0:
+    if isinstance(field, Text | schemas.ListOf | Blob) and field.least == 0:
         return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
     raise InvalidInput(
         f"field {field.name} is missing", hint=f"Expected {describe_expected(field)}", code="missing_field"

@@ -9,7 +9,7 @@ from p2pledger.primitives.notation.descriptions import PlainValue, invalid_value
 from p2pledger.primitives.notation.quoting import split
 from p2pledger.primitives.notation.values import dates_to_iso_text
 from p2pledger.primitives.schema.fields import Day
-from p2pledger.primitives.schema.forms import ListOf, Record, Row
+from p2pledger.primitives.schema.schemas import ListOf, Record, Row
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 
 

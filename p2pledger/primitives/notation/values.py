@@ -58,7 +58,7 @@ from p2pledger.primitives.schema.fields import (
     UtcOffset,
     Weekday,
 )
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from p2pledger.primitives.text.amounts import (
     amount_text,
     parse_amount,
@@ -134,7 +134,7 @@ class Names:
 
     accounts: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
-    say: NoteCallback = dataclasses.field(default=ignore_note, repr=False, compare=False)
+    echo: NoteCallback = dataclasses.field(default=ignore_note, repr=False, compare=False)
     """A callback that receives a note on how an ambiguous value was read."""
     nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Node names by key. If a name has several keys, the last is its current one."""
@@ -319,7 +319,7 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
         if given == field.zero:
             return 0
         if given == "0" or (type(given) is int and not given):
-            names.say(f"{field.name}: 0 was taken as {field.zero}")
+            names.echo(f"{field.name}: 0 was taken as {field.zero}")
             return 0
     match field:
         case Account():

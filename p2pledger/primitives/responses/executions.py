@@ -9,7 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import MAX_REFERENCE_BYTES, MAX_SYMBOL_BYTES, Side, TimeInForce
 from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import AssetName, Digest
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 
 _OptionalId: TypeAlias = Annotated[bytes, within(0, 32)]
 _OwnReference: TypeAlias = Annotated[str, within(0, MAX_REFERENCE_BYTES)]

@@ -17,7 +17,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.schema.field_types import AssetName, Digest
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 
 MAX_EVENTS: Final = 1_000
 """The maximum number of entries in one answer."""

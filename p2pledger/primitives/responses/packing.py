@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.schema.forms import generate_function, reader_of, schema_of
+from p2pledger.primitives.schema.schemas import generate_function, reader_of, schema_of
 
 MAX_RESPONSE_BYTES: Final = 1_048_576
 _T = TypeVar("_T")

@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.views import (
     ShareLine,
     TaskLine,
 )
-from p2pledger.primitives.schema.forms import schema_of
+from p2pledger.primitives.schema.schemas import schema_of
 
 _T = TypeVar("_T")
 

@@ -13,7 +13,7 @@ from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest, Weight
-from p2pledger.primitives.schema.forms import SchemaRecord, generate_function, reader_of, within
+from p2pledger.primitives.schema.schemas import SchemaRecord, generate_function, reader_of, within
 from p2pledger.primitives.text.display import html_of
 
 MAX_BATCHED_QUERIES: Final = 256

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.queries import Reply
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 
 MAX_SNAPSHOTS: Final = 4
 MAX_VALIDATOR_PROOFS: Final = 64

@@ -1,6 +1,6 @@
 """Responses of the views of the market.
 
-Each is a frozen dataclass, encoded as an array of its version and its fields (``schema/forms.py``;
+Each is a frozen dataclass, encoded as an array of its version and its fields (``schema/schemas.py``;
 docs/reference/protocol/queries.md). Amounts are in smallest units, times in milliseconds.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 # --- positions --------------------------------------------------------------------------------------------------------
 

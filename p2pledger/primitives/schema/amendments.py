@@ -28,7 +28,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.frozen_records import cache_per_class, replace
 from p2pledger.primitives.schema import fields
-from p2pledger.primitives.schema.forms import OPTIONAL, SchemaFields, schema_of, since, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, SchemaFields, schema_of, since, within
 
 _RecordT = TypeVar("_RecordT")
 _DIGEST_TAG: Final = b"p2pledger/terms/1"

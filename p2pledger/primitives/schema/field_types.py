@@ -1,4 +1,4 @@
-"""Annotated types for the fields of records: each pairs a Python type with a field kind (``forms.py``).
+"""Annotated types for the fields of records: each pairs a Python type with a field kind (``schemas.py``).
 
 Error messages call the items of a list by the name given here: a `topic`, rather than the list `required`.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Annotated, TypeAlias
 
 from p2pledger.primitives.schema import fields as f
-from p2pledger.primitives.schema.forms import Row
+from p2pledger.primitives.schema.schemas import Row
 
 Account: TypeAlias = Annotated[bytes, f.Account("account")]
 Amount: TypeAlias = Annotated[int, f.Amount("amount")]

@@ -1,7 +1,7 @@
 """Field kinds: the values allowed at one position of an encoded array, with their widths and limits.
 
 There are four encodings: fixed-width bytes, integers, booleans and text. Kinds with the same encoding differ in how
-they are parsed and displayed. ``forms.py`` combines fields into operations, rows and messages.
+they are parsed and displayed. ``schemas.py`` combines fields into operations, rows and messages.
 """
 
 from __future__ import annotations

@@ -35,17 +35,17 @@ class SchemaHistory:
     defaults: tuple[Value, ...]
 
     @classmethod
-    def of(cls, kind: type[Any], form: Sequence[Field], first_version: int) -> SchemaHistory:
+    def of(cls, kind: type[Any], schema: Sequence[Field], first_version: int) -> SchemaHistory:
         """Return the successive schemas of a dataclass.
 
         Raises TypeError unless its added fields come last, in the order of their versions, and default to zero or
         empty.
         """
-        versions = [max(field.since, first_version) for field in form]
+        versions = [max(field.since, first_version) for field in schema]
         if versions != sorted(versions):
             raise TypeError(f"{kind.__name__}: added fields must come at the end, in the order of their versions")
         counts = tuple([sum(one <= version for one in versions) for version in sorted({first_version, *versions})])
-        added = form[counts[0] :]
+        added = schema[counts[0] :]
         given = {one.name: one.default for one in dataclasses.fields(kind)} if added else {}
         for field in added:
             if given[field.name] is dataclasses.MISSING or field.encode(given[field.name]):

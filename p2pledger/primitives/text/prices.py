@@ -12,7 +12,7 @@ PRICE_SCALE: Final[int] = 10**PRICE_DECIMALS
 _PRICE_PATTERN: Final = re.compile(r"(\d{1,12}|[1-9]\d{0,2}(?:,\d{3}){1,3}(?=\.))(?:\.(\d{1,8})0*)?", re.ASCII)
 
 
-def read_price(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_price(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a price into 10^-8 of a currency unit. An integer means whole currency units. Raises ValueError."""
     found = _PRICE_PATTERN.fullmatch(normalise_characters(str(given)))
     if found is None:

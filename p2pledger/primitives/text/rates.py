@@ -18,10 +18,10 @@ _PERCENT: Final = BILLION // 100
 _RATE_PATTERN: Final = re.compile(r"([+-]?)(\d{1,4})(?:\.(\d{1,7})0*)? ?%", re.ASCII)
 
 
-def read_rate(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_rate(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a rate, or raise ValueError. A number is taken as the ledger's encoded value."""
     if isinstance(given, int):
-        say(f"{given} could mean {rate_text(given)}, counted in billionths plus {NO_RATE:,}")
+        echo(f"{given} could mean {rate_text(given)}, counted in billionths plus {NO_RATE:,}")
         return given
     found = _RATE_PATTERN.fullmatch(normalise_characters(given))
     if found is None:

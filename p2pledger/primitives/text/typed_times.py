@@ -1,7 +1,7 @@
 """Parses typed dates, timestamps, times of day, weekdays and UTC offsets.
 
 Each function takes a text, or a number that a script gives, and a callback. Ambiguous input raises a ValueError that
-names both meanings. The ledger stores these values as numbers, but few users know its units. So ``say`` gets the
+names both meanings. The ledger stores these values as numbers, but few users know its units. So ``echo`` gets the
 reading of a plain number, and the fields of operations refuse it:
 
     read_day            2026-03-02, 2026/3/2, 20260302                 days since 1970-01-01
@@ -50,13 +50,13 @@ def _normalise_input(given: str | int) -> tuple[str, int | None]:
     return text, int(text) if re.fullmatch(r"[0-9]{1,20}", text) else None
 
 
-def read_day(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_day(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a date into days since 1970-01-01."""
     text, number = _normalise_input(given)
     if number is not None:
         if re.fullmatch(r"(19|20)\d{6}", text):
             return day_of_text(f"{text[:4]}-{text[4:6]}-{text[6:]}")
-        say(f"{text} could mean {day_text(number)}, counted from 1970-01-01")
+        echo(f"{text} could mean {day_text(number)}, counted from 1970-01-01")
         return number
     if found := _YEAR_FIRST_PATTERN.fullmatch(text):
         year, _, month, day = found.groups()[:4] if found[1] else (found[5], "", found[6], found[7])
@@ -70,12 +70,12 @@ def read_day(given: str | int, say: NoteCallback = ignore_note) -> int:
     return day_of_text(text)
 
 
-def read_time(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_time(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a timestamp into milliseconds since 1970-01-01 UTC. 0 means no time."""
     text, number = _normalise_input(given)
     if number is not None:
         if 0 < number < _YEAR_2001_MS:
-            say(f"{text} could mean {time_text(number)}, counted in milliseconds from 1970-01-01")
+            echo(f"{text} could mean {time_text(number)}, counted in milliseconds from 1970-01-01")
         return number
     found = _TIMESTAMP_PATTERN.fullmatch(text)
     if found is None:
@@ -88,7 +88,7 @@ def read_time(given: str | int, say: NoteCallback = ignore_note) -> int:
     return time_of_text(f"{day_text(read_day(day))}T{int(hours):02}:{rest}{offset}")
 
 
-def read_time_of_day(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_time_of_day(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a time of day into minutes since midnight. 24:00 is the end of the day."""
     text, number = _normalise_input(given)
     if number is not None:
@@ -96,7 +96,7 @@ def read_time_of_day(given: str | int, say: NoteCallback = ignore_note) -> int:
             raise ValueError(f"{text} may be a time or a number of minutes: write it with a colon")
         if number > 1_440:
             raise ValueError(f"{text} is more than the number of minutes in a day")
-        say(f"{text} could mean {time_of_day_text(number)}, counted in minutes from midnight")
+        echo(f"{text} could mean {time_of_day_text(number)}, counted in minutes from midnight")
         return number
     found = _TIME_OF_DAY_PATTERN.fullmatch(text)
     if found is None:
@@ -107,13 +107,13 @@ def read_time_of_day(given: str | int, say: NoteCallback = ignore_note) -> int:
     return hours * 60 + minutes
 
 
-def read_weekday(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_weekday(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a weekday into its number, where 0 is Monday."""
     text, number = _normalise_input(given)
     if number is not None:
         if number > 6:
             raise ValueError(f"{text} is not a weekday")
-        say(f"{text} could mean {_DAY_NAMES[number].title()}, since 0 is Monday here")
+        echo(f"{text} could mean {_DAY_NAMES[number].title()}, since 0 is Monday here")
         return number
     name = text.lower().removesuffix(".")
     for weekday, names in enumerate(zip(WEEKDAYS, _DAY_NAMES, strict=True)):
@@ -122,7 +122,7 @@ def read_weekday(given: str | int, say: NoteCallback = ignore_note) -> int:
     raise ValueError(f"{text} is not a weekday")
 
 
-def read_utc_offset(given: str | int, say: NoteCallback = ignore_note) -> int:
+def read_utc_offset(given: str | int, echo: NoteCallback = ignore_note) -> int:
     """Parse a UTC offset into minutes plus 1440.
 
     A plain number is taken as already encoded: 1920 is +08:00. A number below 720 would be more than twelve hours
@@ -132,12 +132,12 @@ def read_utc_offset(given: str | int, say: NoteCallback = ignore_note) -> int:
     if number is None:
         return _parse_offset(text)
     if number < _MIN_ENCODED_OFFSET:
-        say(f"{text} could mean {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
+        echo(f"{text} could mean {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
         return number + NO_OFFSET
     if number > 2 * NO_OFFSET:
         raise ValueError(f"{text} is not an offset from UTC")
     other = f"; write {offset_text(number + NO_OFFSET)} if you mean that" if number <= _MAX_OFFSET_MINUTES else ""
-    say(f"{text} could mean {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
+    echo(f"{text} could mean {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
     return number
 
 

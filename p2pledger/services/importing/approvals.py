@@ -23,9 +23,9 @@ from p2pledger.primitives.market.instructions import CorrectInstruction, Instruc
 from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import DRAFT_DAYS, Job, Sender
 from p2pledger.services.importing.staging import Row, Staging, State
@@ -112,7 +112,7 @@ class ApprovalSender(Sender):
             return False
         is_restating = any(isinstance(each, Instruct | CorrectInstruction) for each in step.business)
         is_booking = isinstance(step.business[0], Instruct) and not any(isinstance(x, Settle) for x in step.business)
-        return is_booking or bool(Trade(*row.data).action) or (is_correcting and is_restating)
+        return is_booking or bool(ImportedTrade(*row.data).action) or (is_correcting and is_restating)
 
     async def finish(self, *, is_correcting: bool) -> None:
         """Reject the outdated steps, and post the new ones. Raises ``Refused`` if one was executed meanwhile."""

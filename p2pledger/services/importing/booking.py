@@ -69,7 +69,7 @@ def reversal_id(trade: bytes, seller: bytes, buyer: bytes, reference: str, trade
     return None
 
 
-class Trade(NamedTuple):
+class ImportedTrade(NamedTuple):
     """A validated row of the trades table. ``amount`` is 0 for a delivery free of payment.
 
     ``action``: "", ``AMEND``, ``CANCEL`` or ``REPLACE``. With ``needs_original``, the trade that it corrects must be
@@ -115,13 +115,13 @@ class Trade(NamedTuple):
     def other(self) -> bytes:
         return self.buyer if self.own == self.seller else self.seller
 
-    def own_side(self, market: Market, by: bytes = b"") -> Trade:
+    def own_side(self, market: Market, by: bytes = b"") -> ImportedTrade:
         """Return the row as its firm's side. ``by`` replaces its usual sender."""
         both, by = self.both_sides(), by or market.sender(self.own, self.other)
         calendar = both.calendar or market.register_calendar(self.asset).name
         return both._replace(by=by, salt=side_key(by, both.salt), calendar=calendar, as_both=(both.salt, both.calendar))
 
-    def both_sides(self) -> Trade:
+    def both_sides(self) -> ImportedTrade:
         return self._replace(by=b"", salt=self.as_both[0], calendar=self.as_both[1]) if self.by else self
 
     @property
@@ -205,7 +205,7 @@ class Plan(NamedTuple):
     ``replaced`` has the terms that a correction was planned on, if the rules can guard them.
     """
 
-    booked: Trade
+    booked: ImportedTrade
     step: str
     was: str
     instruction: bytes = b""
@@ -217,12 +217,12 @@ class Plan(NamedTuple):
 
     @classmethod
     def of(cls, stored: tuple[Any, ...]) -> Plan:
-        return cls(Trade(*stored[0]), *stored[1:])
+        return cls(ImportedTrade(*stored[0]), *stored[1:])
 
     def stored(self) -> tuple[Any, ...]:
         return tuple(self.booked), *self[1:]
 
-    def reversal(self) -> Trade:
+    def reversal(self) -> ImportedTrade:
         """Return the opposite trade. It has the same dates, so that market claims return any income as well."""
         booked = self.booked
         return booked._replace(seller=booked.buyer, buyer=booked.seller, calendar="", version=booked.version + 1)

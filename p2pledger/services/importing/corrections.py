@@ -17,8 +17,8 @@ from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.amendments import with_guard
-from p2pledger.primitives.schema.forms import Operation
-from p2pledger.services.importing.booking import CORRECT, Plan, Trade, reference_salt
+from p2pledger.primitives.schema.schemas import Operation
+from p2pledger.services.importing.booking import CORRECT, ImportedTrade, Plan, reference_salt
 from p2pledger.services.importing.instructions import CANCELLED, PENDING, Options
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.report import MAX_LISTED, Correction
@@ -68,18 +68,18 @@ class Corrections:
     async def enter(self, sender: Sender) -> None:
         """Send the corrections. Call it before any new trade is sent."""
         staging, unstopped = self._staging, set[object]()
-        requested = {row.id for row, plan in self.plans(State.NEW) if plan.cancellers and Trade(*row.data).by}
+        requested = {row.id for row, plan in self.plans(State.NEW) if plan.cancellers and ImportedTrade(*row.data).by}
 
         def done(job: Job, outcome: Outcome) -> None:
             if not outcome.ok:
                 cause = f"the trade is unchanged: {refusal(outcome, self._market)}"
                 if outcome.code == Reason.ALREADY_BOOKED:
-                    cause += f". {_REBOOK} {Trade(*job.row.data).reference}"
+                    cause += f". {_REBOOK} {ImportedTrade(*job.row.data).reference}"
                 if outcome.code == Reason.TERMS_DIFFER:
                     cause = _CHANGED
                 return staging.fail(job.row, "", cause)
             if not sender.is_dry_run:
-                trade = Trade(*job.row.data)
+                trade = ImportedTrade(*job.row.data)
                 is_cancelled = trade.is_cancellation and job.row.id not in requested
                 staging.set_status(job.row, *((CANCELLED, []) if is_cancelled else (PENDING, None)))
             return staging.mark(job.row, State.ENTERED)
@@ -95,7 +95,9 @@ class Corrections:
             elif job.row.state == State.FAILED and not sender.is_dry_run:
                 [hold] = job.operations
                 assert isinstance(hold, SetHold)
-                staging.note_discrepancy(job.row, "changed", Trade(*job.row.data).reference, _HELD, hold.instruction)
+                staging.note_discrepancy(
+                    job.row, "changed", ImportedTrade(*job.row.data).reference, _HELD, hold.instruction
+                )
 
         await sender.enter(([self._job(*each) for each in page] for page in self._pages(State.NEW)), done)
         waiting = self._pages(State.DRAFTED, State.WAITING, State.FAILED)
@@ -103,12 +105,12 @@ class Corrections:
         for row, plan in self.plans(State.DRAFTED, State.WAITING, State.FAILED):
             is_held = row.state != State.FAILED and (plan.is_held or self._hold(row, plan) is not None)
             is_held &= plan.is_held or row.id not in sender.queued
-            if (trade := Trade(*row.data)).is_cancellation and not is_held:
+            if (trade := ImportedTrade(*row.data)).is_cancellation and not is_held:
                 unstopped.update(_likeness(trade), _likeness(plan.booked))
         if sender.has_drafts:
             await self._withdraw_drafts(sender, unstopped)
         for row in staging.rows("trades", State.NEW) if unstopped else ():
-            if not unstopped.isdisjoint(_likeness(Trade(*row.data))):
+            if not unstopped.isdisjoint(_likeness(ImportedTrade(*row.data))):
                 staging.mark(row, State.WAITING)
 
     async def _withdraw_drafts(self, sender: Sender, unstopped: set[object]) -> None:
@@ -117,7 +119,7 @@ class Corrections:
         The other side may have drafted a trade as it was before its correction. That draft is declined.
         """
         for row in self._staging.rows("trades", State.PRESENT, State.NEW):
-            trade = Trade(*row.data)
+            trade = ImportedTrade(*row.data)
             salts = set() if trade.by else set(map(reference_salt, trade.spellings())) - {trade.salt}
             try:
                 for salt in (*salts, *[trade.salt] * trade.is_cancellation):
@@ -131,7 +133,7 @@ class Corrections:
                 unstopped.update(_likeness(trade))
 
     def _job(self, row: Row, plan: Plan) -> Job:
-        trade = Trade(*row.data)
+        trade = ImportedTrade(*row.data)
         if trade.by:
             return Job(row, trade.salt, _own_correction(trade, plan), (trade.by,), (trade.asset, trade.money))
         operations: list[Operation] = [Cancel(plan.instruction, account) for account in plan.cancellers]
@@ -148,7 +150,7 @@ class Corrections:
         return job._replace(is_separate=self._options.is_separate(trade))
 
     def _hold(self, row: Row, plan: Plan) -> Job | None:
-        if plan.step != "cancel" or plan.is_held or Trade(*row.data).by:  # A side's cancellation has its hold.
+        if plan.step != "cancel" or plan.is_held or ImportedTrade(*row.data).by:  # A side's cancellation has its hold.
             return None
         by = next(filter(self._market.keys_of, plan.participants), None)
         return Job(row, b"", (SetHold(plan.instruction, by, True),), (by,)) if by else None
@@ -157,14 +159,14 @@ class Corrections:
         """Return the corrections for a report, in the order of the files."""
         found = []
         for row, plan in islice(self.plans(), MAX_LISTED):
-            steps = (plan.step, "rebook" * (plan.step != CORRECT and not Trade(*row.data).is_cancellation))
+            steps = (plan.step, "rebook" * (plan.step != CORRECT and not ImportedTrade(*row.data).is_cancellation))
             state = _STATES.get(State(row.state), "planned")
             state = "planned" if state == "done" and not is_sent else state
             found.append(Correction(plan.booked.reference, tuple(filter(None, steps)), plan.was, state))
         return tuple(reversed(found))
 
 
-def _own_correction(trade: Trade, plan: Plan) -> tuple[Operation, ...]:
+def _own_correction(trade: ImportedTrade, plan: Plan) -> tuple[Operation, ...]:
     if trade.is_cancellation and plan.is_held:
         return (Cancel(plan.instruction, trade.by),)
     if trade.is_cancellation:  # The hold stops a matched trade until the counterparty cancels too.
@@ -176,7 +178,7 @@ def _own_correction(trade: Trade, plan: Plan) -> tuple[Operation, ...]:
     return (with_guard(correction, plan.replaced) if plan.replaced else correction,)
 
 
-def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
+def _is_outdated(trade: ImportedTrade, salt: bytes, operation: Operation) -> bool:
     """Return whether an operation is the first booking of a trade that a row corrects.
 
     The parties are compared too, since others may use the same reference.
@@ -187,7 +189,7 @@ def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
     return is_its and (trade.is_cancellation or operation != trade.instruct())
 
 
-def _likeness(trade: Trade) -> tuple[object, object]:
+def _likeness(trade: ImportedTrade) -> tuple[object, object]:
     """Return the two keys by which a rebooked trade is recognised: its instrument, and its pair of parties.
 
     A new trade that shares either key with a cancelled trade may be its rebooking.

@@ -27,7 +27,7 @@ from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.queries import AssetLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.importing.market import Market, description_key, require_same, units

@@ -111,8 +111,8 @@ def _is_table_open(sheet: Sheet) -> bool:
 def _has_open_charges(sheet: Sheet) -> bool:
     """Return whether a table whose rows could not be checked yet has charges, but no net amount."""
     proposed = _propose_columns(sheet)
-    asked = (header for header, meaning in proposed.items() if meaning == UNDECIDED)
-    has_charges = CHARGE in (*sheet.columns.values(), *proposed.values()) or any(map(is_named_as_charge, asked))
+    requested = (header for header, meaning in proposed.items() if meaning == UNDECIDED)
+    has_charges = CHARGE in (*sheet.columns.values(), *proposed.values()) or any(map(is_named_as_charge, requested))
     return bool(sheet.missing or proposed) and has_charges and not _has_net_amount(sheet)
 
 

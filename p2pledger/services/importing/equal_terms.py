@@ -19,7 +19,7 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.bookings import FirmTrade
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import Row, Staging
 
@@ -49,7 +49,7 @@ class ByTerms(Generic[_T]):
             if trades := self.lists[DealTerms(terms.digest, cash)]:
                 yield trades
 
-    def equal_to(self, market: Market, trade: Trade) -> Iterator[_T]:
+    def equal_to(self, market: Market, trade: ImportedTrade) -> Iterator[_T]:
         for trades in self.within(terms_of(market, trade), tolerance_of(market, trade)):
             yield from trades
 
@@ -59,7 +59,7 @@ def _terms(market: Market, trade_day: int, settle_day: int, legs: list[Leg]) -> 
     return trade_terms(trade_day, settle_day, legs, moneys)
 
 
-def terms_of(market: Market, trade: Trade | Instruct) -> DealTerms:
+def terms_of(market: Market, trade: ImportedTrade | Instruct) -> DealTerms:
     legs = [Leg(market.firm(leg.giver), market.firm(leg.taker), leg.asset, leg.amount) for leg in trade.legs]
     return _terms(market, trade.trade_day, trade.settle_day, legs)
 
@@ -70,14 +70,14 @@ def terms_by_counterparty(market: Market, firm: bytes, line: FirmTrade) -> Itera
         yield other, _terms(market, line.trade_day, line.settle_day, legs)
 
 
-def tolerance_of(market: Market, trade: Trade) -> int:
+def tolerance_of(market: Market, trade: ImportedTrade) -> int:
     if trade.tolerance is not None:
         return trade.tolerance
     calendar = market.calendars[trade.calendar] if trade.calendar else market.register_calendar(trade.asset)
     return next((each.amount for each in calendar.cash_tolerances if each.asset == trade.money), 0)
 
 
-def may_have_had_terms(market: Market, line: FirmTrade, trade: Trade) -> bool:
+def may_have_had_terms(market: Market, line: FirmTrade, trade: ImportedTrade) -> bool:
     """Return whether a row agrees with all that is known of a trade whose agreed legs are lost."""
     if (line.trade_day, line.settle_day) != (trade.trade_day, trade.settle_day):
         return False
@@ -92,16 +92,16 @@ def name_of(line: FirmTrade) -> str:
     return escape_invisible(line.reference or line.own_reference) or line.id.hex()[:16]
 
 
-def refuse_repeat(staging: Staging, row: Row, trade: Trade, cause: str) -> None:
+def refuse_repeat(staging: Staging, row: Row, trade: ImportedTrade, cause: str) -> None:
     staging.fail(row, "", f"{cause}. For a further trade, give --separate {trade.reference}")
 
 
 async def fetch_trades(
-    asked: Queries, firm: bytes, days: Collection[int], is_wanted: Callable[[FirmTrade], bool], *, all: bool = True
+    queries: Queries, firm: bytes, days: Collection[int], is_wanted: Callable[[FirmTrade], bool], *, all: bool = True
 ) -> dict[bytes, FirmTrade]:
     """Return a firm's trades of some trade dates, without their parts."""
     lines, pieces, after = dict[bytes, FirmTrade](), set[bytes](), b""
-    ask = partial(asked.firm_trades, firm, min(days), max(days), all=all)
+    ask = partial(queries.firm_trades, firm, min(days), max(days), all=all)
     while True:
         page = (await ask(after=after)).statement
         for line in page.lines:

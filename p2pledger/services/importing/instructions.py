@@ -33,8 +33,8 @@ from p2pledger.services.importing.booking import (
     DERIVED_REFERENCE,
     MAX_VERSION,
     REPLACE,
+    ImportedTrade,
     Plan,
-    Trade,
     reference_salt,
     side_key,
     version_salt,
@@ -74,7 +74,7 @@ class Options(NamedTuple):
     is_partial: bool = False
     """Whether the files have only some of their days' trades."""
 
-    def is_separate(self, trade: Trade) -> bool:
+    def is_separate(self, trade: ImportedTrade) -> bool:
         return bool(self.separate) and reference_salt(trade.reference) in self.separate
 
     @property
@@ -94,7 +94,7 @@ class Booking(NamedTuple):
     """
 
     found: InstructionStatement
-    trade: Trade
+    trade: ImportedTrade
     is_own: bool
     is_same: bool
     column: str
@@ -155,7 +155,7 @@ class Search:
                 return
             for page in self._staging.pages("trades", State.NEW, *[State.PRESENT] * (not is_scanned)):
                 for row in page:
-                    is_old = Trade(*row.data).trade_day <= self.retired_day + 1
+                    is_old = ImportedTrade(*row.data).trade_day <= self.retired_day + 1
                     if is_old or not is_scanned:
                         await self._look_up(row, past if is_old else None, by_reference=not is_scanned)
                 self._progress("looking up", done := done + len(page), total)
@@ -210,7 +210,7 @@ class Search:
         return [self._options.salt(each, found.trade_day) for each in {found.reference, found.own_reference} if each]
 
     def _compare_scanned(self, row: Row, identifier: bytes, found: InstructionRow) -> None:
-        trade = Trade(*row.data)
+        trade = ImportedTrade(*row.data)
         status = _status(found.processing.name.lower(), found.settlement.name.lower())
         is_first = not trade.action and not trade.version and identifier == trade.id
         if trade.by and found.reference != trade.common_reference:  # An import may have paired it.
@@ -228,11 +228,11 @@ class Search:
         else:
             self._staging.note_namesake(row, identifier)
 
-    def _awaits_import(self, trade: Trade, status: str, calendar: str) -> bool:
+    def _awaits_import(self, trade: ImportedTrade, status: str, calendar: str) -> bool:
         """Return whether a trade is due, and has no market that settles it."""
         return status == PENDING and not calendar and trade.settle_day <= self._market.now_ms // DAY_MS
 
-    def _note_seen(self, trade: Trade, *instructions: bytes) -> None:
+    def _note_seen(self, trade: ImportedTrade, *instructions: bytes) -> None:
         for each in instructions:
             self._staging.note_seen(self._market.firm(trade.own), each)
 
@@ -242,15 +242,15 @@ class Search:
                 await self._look_up(row, past, by_reference=False)
 
     async def _look_up(self, row: Row, past: Queries | None, *, by_reference: bool) -> None:
-        trade, client, is_retired = Trade(*row.data), self._market.client, False
+        trade, client, is_retired = ImportedTrade(*row.data), self._market.client, False
         found: dict[bytes, tuple[Queries, InstructionStatement]] = {}
         spellings = trade.spellings()
         salts = {trade.both_sides().salt: None} | dict.fromkeys(map(reference_salt, spellings))
         firsts = [object_id(Instruct.code, trade.seller, salt) for salt in salts]
         for identifier in dict.fromkeys((*[trade.id] * bool(trade.by), *firsts, *self._staging.namesakes(row))):
-            for asked in (client, past) if past else (client,):
+            for requested in (client, past) if past else (client,):
                 try:
-                    found[identifier] = asked, await _instruction(asked, identifier)
+                    found[identifier] = requested, await _instruction(requested, identifier)
                     break
                 except RequestFailed as error:
                     if error.code not in NOT_THERE:
@@ -261,9 +261,9 @@ class Search:
                     is_retired |= error.code == "retired" and is_own
         stored = [each.line.reference for key, (_, each) in found.items() if not trade.by or key in firsts]
         for reference in filter(None, dict.fromkeys((*spellings, *stored))):
-            for asked, line in await self._referenced(reference, past, by_reference=by_reference):
+            for requested, line in await self._referenced(reference, past, by_reference=by_reference):
                 if line.id not in found and not (self._options.is_daily and line.settle_day < trade.trade_day):
-                    found[line.id] = asked, await _instruction(asked, line.id)
+                    found[line.id] = requested, await _instruction(requested, line.id)
         if self._options.is_daily:
             own = trade.by and trade.id  # Its date may have been corrected.
             found = {key: each for key, each in found.items() if each[1].trade_day == trade.trade_day or key == own}
@@ -291,7 +291,9 @@ class Search:
             lines += [(past, line) for line in retired.statement.lines if line.reference == reference]
         return lines
 
-    async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]) -> bool:
+    async def _decide(
+        self, row: Row, trade: ImportedTrade, found: Sequence[tuple[Queries, InstructionStatement]]
+    ) -> bool:
         """Compare a row with the instructions that have its reference. Return False if none of them is its trade."""
         versions = {each.line.id: _version(trade, each) for _, each in found}
         reversals = {(at - 1, each.line.by) for _, each in found if (at := versions[each.line.id] or 0) % 2}
@@ -301,12 +303,12 @@ class Search:
             await self._market.read_policy(each.line.by)
         pairs = {each.line.id: each.pair for _, each in found}
         found = [one for one in found if pairs.get(one[1].pair, one[1].line.id) == one[1].line.id]  # No linked sides.
-        for asked, each in sorted(
+        for requested, each in sorted(
             found, key=lambda one: (versions[one[1].line.id] or 0, one[1].line.by != trade.seller)
         ):
             is_twin = any(each.pair == other.found.line.id for other in bookings)
             if not is_twin and self._concerns(trade, each, version := versions[each.line.id]):
-                booking = await self._booking(trade, asked, each, version)
+                booking = await self._booking(trade, requested, each, version)
                 if (booking.trade.version, booking.trade.buyer) in reversals and booking.status == SETTLED:
                     booking = booking._replace(is_own=True, status=CANCELLED, changes=[])
                 bookings.append(booking)
@@ -349,7 +351,7 @@ class Search:
             await self._plan(row, trade, booking, (max(each or 0 for each in versions.values()) | 1) + 1)
         return True
 
-    def _note_ending(self, row: Row, trade: Trade, booking: Booking) -> None:
+    def _note_ending(self, row: Row, trade: ImportedTrade, booking: Booking) -> None:
         """Report a trade that may not settle in full, although its row stands. Call it after ``_present``."""
         line = booking.found.line
         cancellers = [
@@ -366,12 +368,12 @@ class Search:
         detail = "only a part has settled" if booking.changes else detail
         self._staging.note_discrepancy(row, kind, trade.reference, detail, line.id)
 
-    def _note_change(self, row: Row, trade: Trade, was: str, booking: Booking) -> None:
+    def _note_change(self, row: Row, trade: ImportedTrade, was: str, booking: Booking) -> None:
         if was:
             detail = f"it is {booking.status} with {was}"
             self._staging.note_discrepancy(row, "changed", trade.reference, detail, booking.found.line.id)
 
-    def _concerns(self, trade: Trade, found: InstructionStatement, version: int | None) -> bool:
+    def _concerns(self, trade: ImportedTrade, found: InstructionStatement, version: int | None) -> bool:
         """Return whether an instruction is this trade.
 
         Other parties use the same references, and the same trade may have been entered without an import.
@@ -393,7 +395,9 @@ class Search:
             (leg.giver, leg.taker, leg.asset) == (trade.seller, trade.buyer, trade.asset) for leg in found.legs[:1]
         )
 
-    async def _booking(self, trade: Trade, asked: Queries, found: InstructionStatement, version: int | None) -> Booking:
+    async def _booking(
+        self, trade: ImportedTrade, queries: Queries, found: InstructionStatement, version: int | None
+    ) -> Booking:
         line, delivery, payment = found.line, found.legs[0], found.legs[-1]
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
         if not is_same:
@@ -401,17 +405,17 @@ class Search:
         column, was = ("", "") if is_same else self._difference(trade, found)
         is_cut = column in ("quantity", "amount")  # After a partial settlement, the legs hold only the rest.
         may_undo = trade.action or self._options.correct
-        pieces = await _pieces(asked, found) if is_cut or may_undo or status == CANCELLED else _Pieces()
+        pieces = await _pieces(queries, found) if is_cut or may_undo or status == CANCELLED else _Pieces()
         if is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces.found]):
             is_same, column, was = True, "", ""
-        status, changes = await _outcome(asked, found, pieces)
+        status, changes = await _outcome(queries, found, pieces)
         days, sides = (found.trade_day, line.settle_day), (delivery.giver, delivery.taker)
         legs = delivery.asset, delivery.amount, payment.asset, payment.amount * (len(found.legs) > 1)
-        booked = Trade(trade.salt, line.reference, *days, *sides, *legs, found.calendar, version=version or 0)
+        booked = ImportedTrade(trade.salt, line.reference, *days, *sides, *legs, found.calendar, version=version or 0)
         is_own = version is not None and (version > 0 or line.by == trade.seller)
         return Booking(found, booked, is_own, is_same, column, was, status, changes, any(pieces))
 
-    def _obstacle(self, trade: Trade, booking: Booking, live_count: int, *, is_repeated: bool) -> str:
+    def _obstacle(self, trade: ImportedTrade, booking: Booking, live_count: int, *, is_repeated: bool) -> str:
         """Return why a row may not undo a booking, or ""."""
         found, options = booking.found, self._options
         if not self._may_plan:
@@ -447,7 +451,7 @@ class Search:
         stale = "This row is an earlier version, so the file may be out of date. " * is_repeated
         return f"{stale}{how}, give {flags}"
 
-    async def _plan(self, row: Row, trade: Trade, booking: Booking, version: int) -> None:
+    async def _plan(self, row: Row, trade: ImportedTrade, booking: Booking, version: int) -> None:
         found, booked = booking.found, booking.trade
         plan = Plan(booked, "reverse" * (booking.status == SETTLED), booking.was * (not trade.is_cancellation))
         if booking.status == PENDING:
@@ -464,7 +468,7 @@ class Search:
         self._staging.set_plan(row, plan.stored())
         self._staging.set_status(row, CANCELLING if booking.status == PENDING else booking.status, booking.changes)
 
-    def _difference(self, trade: Trade, found: InstructionStatement) -> tuple[str, str]:
+    def _difference(self, trade: ImportedTrade, found: InstructionStatement) -> tuple[str, str]:
         """Return the first column that differs, and its value on the ledger."""
         market, delivery, payment = self._market, found.legs[0], found.legs[-1]
         paid = payment.amount if len(found.legs) > 1 else 0
@@ -491,7 +495,7 @@ class Search:
         self._staging.set_status(row, status, changes)
 
 
-def _version(trade: Trade, found: InstructionStatement) -> int | None:
+def _version(trade: ImportedTrade, found: InstructionStatement) -> int | None:
     """Return the booking version from which an instruction's id was derived, or None if no import entered it.
 
     Salts with and without the trade date are tried.
@@ -514,12 +518,12 @@ class _Pieces(NamedTuple):
     missing: Sequence[bytes] = ()
 
 
-async def _pieces(asked: Queries, found: InstructionStatement) -> _Pieces:
+async def _pieces(queries: Queries, found: InstructionStatement) -> _Pieces:
     """Return an instruction's settled parts, and then its allocations or its sides with a central counterparty."""
 
-    async def exists(identifier: bytes, *, ask_index: bool = False) -> bool:
+    async def exists(identifier: bytes, *, query_index: bool = False) -> bool:
         try:
-            pieces.append(await _instruction(asked, identifier, ask_index=ask_index))
+            pieces.append(await _instruction(queries, identifier, query_index=query_index))
         except RequestFailed as error:
             if error.code not in NOT_THERE:
                 raise
@@ -532,8 +536,8 @@ async def _pieces(asked: Queries, found: InstructionStatement) -> _Pieces:
         number += 1
     if found.line.rule == NOVATED:  # A side from before rules version 5 can retire before its original.
         for account in {side for leg in found.legs for side in (leg.giver, leg.taker)}:
-            for ask_index, whole in product((False, True), filter(None, (found.line.id, found.pair))):
-                if await exists(side_id(whole, account), ask_index=ask_index):
+            for query_index, whole in product((False, True), filter(None, (found.line.id, found.pair))):
+                if await exists(side_id(whole, account), query_index=query_index):
                     break
             else:
                 missing.append(account)
@@ -547,7 +551,7 @@ def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int,
     return zip(accumulate(quantities), accumulate(amounts), strict=True)
 
 
-async def _outcome(asked: Queries, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
+async def _outcome(queries: Queries, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
     """Return the overall status of an instruction and its ``pieces``, and the holding changes that have settled.
 
     A side in ``pieces.missing`` is assumed to have settled, like a ``RETIRED`` trade. If it did not, the reconciliation
@@ -565,7 +569,7 @@ async def _outcome(asked: Queries, found: InstructionStatement, pieces: _Pieces)
             change = leg.amount * ((leg.taker == account) - (leg.giver == account))
             changes += [((account, leg.asset), change), *([((central, leg.asset), -change)] if central else [])]
     for piece in pieces.found:
-        status, more = await _outcome(asked, piece, await _pieces(asked, piece))
+        status, more = await _outcome(queries, piece, await _pieces(queries, piece))
         statuses.add(status)
         changes += more
     return next(
@@ -573,9 +577,9 @@ async def _outcome(asked: Queries, found: InstructionStatement, pieces: _Pieces)
     ), changes
 
 
-async def _instruction(asked: Queries, identifier: bytes, *, ask_index: bool = False) -> InstructionStatement:
-    """Fetch an instruction. For an unknown identifier, an index is asked only if ``ask_index`` is set."""
-    view = partial(Queries.view, asked) if isinstance(asked, Client) and not ask_index else asked.view
+async def _instruction(queries: Queries, identifier: bytes, *, query_index: bool = False) -> InstructionStatement:
+    """Fetch an instruction. For an unknown identifier, an index is asked only if ``query_index`` is set."""
+    view = partial(Queries.view, queries) if isinstance(queries, Client) and not query_index else queries.view
     return (await view(InstructionStatement, "instruction", identifier)).statement
 
 

@@ -7,7 +7,7 @@ from functools import partial
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.matching import TradeBreak
-from p2pledger.services.importing.booking import Trade, reference_salt
+from p2pledger.services.importing.booking import ImportedTrade, reference_salt
 from p2pledger.services.importing.instructions import PENDING
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import Staging
@@ -19,7 +19,7 @@ async def note_mismatches(market: Market, staging: Staging) -> None:
     breaks_by_sender: dict[bytes, dict[bytes, TradeBreak]] = {}
     for page in staging.with_status(PENDING):
         for row, _, _ in page:
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             if not trade.by or trade.is_cancellation:
                 continue
             if trade.by not in breaks_by_sender:

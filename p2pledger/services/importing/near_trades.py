@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.responses.bookings import FirmTrade
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.market import Market
 
 
@@ -32,7 +32,7 @@ class NearTrades:
     def __bool__(self) -> bool:
         return bool(self._names)
 
-    def add(self, stated: Trade | Instruct | FirmTrade, name: str) -> None:
+    def add(self, stated: ImportedTrade | Instruct | FirmTrade, name: str) -> None:
         firm = self._market.firm
         legs = [(firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in stated.legs]
         for seller, buyer, asset, quantity in legs:
@@ -40,15 +40,15 @@ class NearTrades:
             terms = _Terms(quantity, amount, stated.settle_day)
             self._names[seller, buyer, asset, stated.trade_day].setdefault(terms, name)
 
-    def _similar(self, trade: Trade) -> Iterator[tuple[_Terms, str]]:
+    def _similar(self, trade: ImportedTrade) -> Iterator[tuple[_Terms, str]]:
         subject = self._market.firm(trade.seller), self._market.firm(trade.buyer), trade.asset, trade.trade_day
         return iter(self._names.get(subject, {}).items())
 
-    def find_similar(self, trade: Trade) -> str:
+    def find_similar(self, trade: ImportedTrade) -> str:
         """Return the name of a similar trade, or ""."""
         return next((name for _, name in self._similar(trade)), "")
 
-    def find_near(self, trade: Trade) -> str:
+    def find_near(self, trade: ImportedTrade) -> str:
         """Return the name of a near trade, or ""."""
         own = _Terms(trade.quantity, trade.amount, trade.settle_day)
         return next((name for terms, name in self._similar(trade) if _count_differences(own, terms) <= 1), "")

@@ -18,7 +18,15 @@ from p2pledger.primitives.market.instructions import corrected_terms
 from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED, SideStatus
 from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
 from p2pledger.services.importing.answers import doubt_text
-from p2pledger.services.importing.booking import CORRECT, REPLACE, Plan, Trade, reference_salt, reversal_id, side_key
+from p2pledger.services.importing.booking import (
+    CORRECT,
+    REPLACE,
+    ImportedTrade,
+    Plan,
+    reference_salt,
+    reversal_id,
+    side_key,
+)
 from p2pledger.services.importing.instructions import (
     CANCELLED,
     CANCELLING,
@@ -58,7 +66,7 @@ class OwnSideSearch(Search):
         return keys
 
     async def _look_up(self, row: Row, past: Queries | None, *, by_reference: bool) -> None:
-        trade = Trade(*row.data)
+        trade = ImportedTrade(*row.data)
         if trade.own:
             # A sub-account may have sent its own side under rules version 7.
             for by in {self._market.sender(trade.own, trade.other), trade.own} - {trade.by}:
@@ -77,7 +85,9 @@ class OwnSideSearch(Search):
             return error.code == "retired"
         return True
 
-    async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]) -> bool:
+    async def _decide(
+        self, row: Row, trade: ImportedTrade, found: Sequence[tuple[Queries, InstructionStatement]]
+    ) -> bool:
         if taken := await self._taken_by_other_rows(trade, found):
             found = [each for each in found if taken.isdisjoint((each[1].line.id, each[1].pair))]
             if trade.id in taken and not found:  # The identifier for both sides is used, so only a side can enter.
@@ -88,14 +98,14 @@ class OwnSideSearch(Search):
             named = [each for each in found if each[1].line.reference or not was_side]
             return await super()._decide(row, trade, [x for x in named if not await self._is_namesake(trade, *x)])
         both, own, agreed = trade.both_sides(), [], []
-        for asked, each in found:
+        for requested, each in found:
             line = each.line
             if line.id == trade.id or self._options.salt(line.reference, each.trade_day) != both.salt:
-                own += [(asked, each)] * (line.by == trade.by)
-            elif line.by == trade.by and (name := await self._own_reference(asked, line.id)):
-                own += [(asked, each)] * (self._options.salt(name, each.trade_day) == both.salt)
+                own += [(requested, each)] * (line.by == trade.by)
+            elif line.by == trade.by and (name := await self._own_reference(requested, line.id)):
+                own += [(requested, each)] * (self._options.salt(name, each.trade_day) == both.salt)
             elif not each.pair or line.by == trade.by:
-                agreed += [(asked, each)] * any(
+                agreed += [(requested, each)] * any(
                     x.account in (trade.by, trade.own) and x.affirmed for x in each.participants
                 )
         digest = trade.instruct().digest
@@ -111,7 +121,7 @@ class OwnSideSearch(Search):
         return False
 
     async def _taken_by_other_rows(
-        self, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]
+        self, trade: ImportedTrade, found: Sequence[tuple[Queries, InstructionStatement]]
     ) -> set[bytes]:
         """Return the trades with a row's reference to which its firm has linked a row with another reference."""
         taken = set[bytes]()
@@ -119,15 +129,15 @@ class OwnSideSearch(Search):
             return taken
         side = trade.own_side(self._market)
         unpaired = {each.line.id for _, each in found if not each.pair}
-        for asked, each in found:
+        for requested, each in found:
             if each.pair in unpaired and each.line.by == side.by and each.line.id != side.id:
-                name = await self._own_reference(asked, each.line.id)
+                name = await self._own_reference(requested, each.line.id)
                 is_other_row = reference_salt(name) != reference_salt(trade.reference)
                 if is_other_row and _is_imported(side._replace(reference=name), each):
                     taken.add(each.pair)
         return taken
 
-    async def _is_namesake(self, trade: Trade, asked: Queries, found: InstructionStatement) -> bool:
+    async def _is_namesake(self, trade: ImportedTrade, queries: Queries, found: InstructionStatement) -> bool:
         """Return whether an instruction books nothing for a row of both sides, although its reference led to it.
 
         The other firm may use the same references, for a side that is unmatched or belongs to another trade.
@@ -136,23 +146,23 @@ class OwnSideSearch(Search):
         is_other_trade = bool(line.reference) and self._options.salt(line.reference, trade.trade_day) != trade.salt
         if not trade.own or (line.matching == "matched" and not is_other_trade):
             return False
-        if not (name := await self._own_reference(asked, line.id)):
+        if not (name := await self._own_reference(queries, line.id)):
             return is_other_trade
         is_theirs = market.firm(await market.read_policy(line.by)) != market.firm(trade.own)
         return is_theirs or (is_other_trade and self._options.salt(name, trade.trade_day) != trade.salt)
 
-    async def _may_be(self, trade: Trade, asked: Queries, found: InstructionStatement) -> bool:
+    async def _may_be(self, trade: ImportedTrade, queries: Queries, found: InstructionStatement) -> bool:
         """Return whether another interface's side may be a row's trade, although it has its own references."""
         trade = await self._as_matched(trade, found)
         delivers = any((x.giver, x.taker, x.asset) == (trade.seller, trade.buyer, trade.asset) for x in found.legs)
         if trade.action or (delivers and found.trade_day == trade.trade_day):
             return True
-        return trade.instruct().digest in (await asked.instruction_terms(found.line.id)).statement.former_digests
+        return trade.instruct().digest in (await queries.instruction_terms(found.line.id)).statement.former_digests
 
-    async def _own_reference(self, asked: Queries, identifier: bytes) -> str:
-        return (await asked.instruction_terms(identifier)).statement.own_reference
+    async def _own_reference(self, queries: Queries, identifier: bytes) -> str:
+        return (await queries.instruction_terms(identifier)).statement.own_reference
 
-    async def _as_matched(self, trade: Trade, found: InstructionStatement) -> Trade:
+    async def _as_matched(self, trade: ImportedTrade, found: InstructionStatement) -> ImportedTrade:
         """Return a row with the terms that it leaves open filled in: the other firm's account, and the calendar."""
         market = self._market
         if found.line.matching != "matched":
@@ -165,15 +175,17 @@ class OwnSideSearch(Search):
             return trade if delivery.taker == trade.own else trade._replace(buyer=delivery.taker)
         return trade if delivery.giver == trade.own else trade._replace(seller=delivery.giver)
 
-    async def _read_side(self, trade: Trade, asked: Queries, found: InstructionStatement) -> tuple[Booking, SideStatus]:
+    async def _read_side(
+        self, trade: ImportedTrade, queries: Queries, found: InstructionStatement
+    ) -> tuple[Booking, SideStatus]:
         """Compare a row with its side, and read from the side's trade what has settled."""
         matched = await self._as_matched(trade, found)
-        booking = await self._booking(matched, asked, found, 0)
-        status = (await asked.view(SideStatus, "side_status", found.line.id)).statement
+        booking = await self._booking(matched, queries, found, 0)
+        status = (await queries.view(SideStatus, "side_status", found.line.id)).statement
         is_same = status.stated_digest == trade.instruct().digest
         if found.pair and found.pair == status.trade and (status.state == "linked" or status.tolerance):
-            principal = (await asked.instruction(found.pair)).statement
-            whole = await self._booking(matched, asked, principal, 0)
+            principal = (await queries.instruction(found.pair)).statement
+            whole = await self._booking(matched, queries, principal, 0)
             if status.state == "linked" and whole.status == SETTLED and await self._is_reversed(principal):
                 whole = whole._replace(status=CANCELLED, changes=[])
             booking = booking._replace(status=whole.status, changes=whole.changes, has_pieces=whole.has_pieces)
@@ -188,8 +200,8 @@ class OwnSideSearch(Search):
         reversal = reversal_id(line.id, line.by, line.counterparty, line.reference, found.trade_day)
         return reversal is not None and await self._exists(reversal)
 
-    async def _compare(self, row: Row, trade: Trade, asked: Queries, found: InstructionStatement) -> None:
-        (booking, side), line = await self._read_side(trade, asked, found), found.line
+    async def _compare(self, row: Row, trade: ImportedTrade, queries: Queries, found: InstructionStatement) -> None:
+        (booking, side), line = await self._read_side(trade, queries, found), found.line
         is_rejected, is_conflicting = side.state == "rejected", _differs_from_its_trade(side, line)
         is_stranded = is_rejected or (side.state == "conflicting" and not side.trade)
         is_unmatched = is_rejected or (booking.status == PENDING and line.matching != "matched")
@@ -198,12 +210,12 @@ class OwnSideSearch(Search):
         column, was = booking.column, booking.was
         if not was and is_unmatched and line.reference != trade.common_reference:
             column, was = "common_reference", f"the common reference {line.reference or 'none'}"
-        if not was and is_unmatched and (place := await self._other_place(trade, asked, line.id)):
+        if not was and is_unmatched and (place := await self._other_place(trade, queries, line.id)):
             column, was = PLACE_OF_TRADE, place
         former, digest = b"", trade.instruct().digest
         is_correcting = is_unmatched and self._options.correct and _is_imported(trade, found)
         if was and not is_correcting:
-            former = (await asked.instruction_terms(line.id)).statement.former_digests
+            former = (await queries.instruction_terms(line.id)).statement.former_digests
         is_original, is_transformed = digest in former, digest == former[32:]
         if is_original and (trade.action != AMEND or is_transformed):  # The change on the ledger is newer than the row.
             if not (is_transformed or trade.is_cancellation):
@@ -243,7 +255,7 @@ class OwnSideSearch(Search):
         self._staging.set_plan(row, plan.stored())
         return self._staging.set_status(row, CANCELLING, [])
 
-    async def _other_place(self, trade: Trade, asked: Queries, side: bytes) -> str:
+    async def _other_place(self, trade: ImportedTrade, queries: Queries, side: bytes) -> str:
         """Describe a side's place of trade if its row states another one; otherwise return "".
 
         A descriptive column counts only in a correction: its file may have entered before it was read.
@@ -251,12 +263,12 @@ class OwnSideSearch(Search):
         is_meant = trade.is_place_explicit or self._options.correct or trade.action == AMEND
         if not (trade.venue or trade.otc) or not is_meant or trade.is_cancellation:
             return ""
-        place = (await asked.place_of_trade(side)).statement
+        place = (await queries.place_of_trade(side)).statement
         if (place.venue, place.otc) == (trade.venue, trade.otc):
             return ""
         return f"the place of trade {place.name or OTC * place.otc or 'unstated'}"
 
-    def _note_state(self, row: Row, trade: Trade, booking: Booking, side: SideStatus) -> None:
+    def _note_state(self, row: Row, trade: ImportedTrade, booking: Booking, side: SideStatus) -> None:
         """Report a side that cannot settle as it is."""
         if side.state == "rejected":
             detail = "the counterparty rejected it. --correct sends it again"
@@ -272,7 +284,7 @@ class OwnSideSearch(Search):
             detail = "its trade was cancelled, or has another booking. --correct sends it again"
         return self._staging.note_discrepancy(row, side.state, trade.reference, detail, side.id)
 
-    def _side_obstacle(self, trade: Trade, booking: Booking, side: SideStatus, *, is_original: bool) -> str:
+    def _side_obstacle(self, trade: ImportedTrade, booking: Booking, side: SideStatus, *, is_original: bool) -> str:
         """Return why a row may not correct or cancel its side, or ""."""
         found, line = booking.found, booking.found.line
         if not self._may_plan:
@@ -302,7 +314,7 @@ def _differs_from_its_trade(side: SideStatus, line: InstructionLine) -> bool:
     return side.state == "conflicting" and bool(side.trade) and line.rule != IN_DOUBT
 
 
-def _is_imported(trade: Trade, found: InstructionStatement) -> bool:
+def _is_imported(trade: ImportedTrade, found: InstructionStatement) -> bool:
     """Return whether a side has the identifier that an import gives a row's reference, as a daily one or not."""
     daily = side_key(trade.by, reference_salt(trade.reference, found.trade_day))
     return found.line.id in (trade.id, *(trade._replace(salt=daily, is_daily=each).id for each in (False, True)))

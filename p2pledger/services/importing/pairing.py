@@ -39,11 +39,11 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
 from p2pledger.primitives.responses.matching import SideAnswer
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.answers import doubt_text, fetch_answers
-from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, side_key
+from p2pledger.services.importing.booking import DERIVED_REFERENCE, ImportedTrade, side_key
 from p2pledger.services.importing.equal_terms import (
     UNAVAILABLE,
     UNREADABLE,
@@ -78,7 +78,7 @@ class _Link(NamedTuple):
     """
 
     row: Row
-    side: Trade
+    side: ImportedTrade
     first: tuple[Operation, ...] = ()
     signing: Job | None = None
     fallback: _Link | None = None
@@ -124,7 +124,7 @@ class Pairing:
         self._links: dict[int, _Link] = {}
         self._named: set[int] = set()
         """The rows whose common reference names an instruction."""
-        self._naming: defaultdict[bytes, list[Trade]] = defaultdict(list)
+        self._naming: defaultdict[bytes, list[ImportedTrade]] = defaultdict(list)
         """The sides of those rows that name a venue's trade, by firm."""
         self._answered: set[int] = set()
         """The rows that the ledger has said it will link."""
@@ -160,7 +160,7 @@ class Pairing:
             self._pair_by_reference(row, trade, retired_day)
         for row, trade in self._unpaired_rows(sender):  # A near amount must not take another row's exact one.
             await self._pair_by_terms(row, trade, 0, sender)
-        await self._ask_about_venue_trades(sender, retired_day)
+        await self._query_venue_trades(sender, retired_day)
         unpaired = defaultdict[bytes, ByTerms[int]](ByTerms)
         for row, trade in self._unpaired_rows(sender):
             firm, other = map(self._market.firm, (trade.own, trade.other))
@@ -185,7 +185,7 @@ class Pairing:
                 elif not trade.by:
                     unpaired[firm].add(terms, row.id)
         self._find_repeating_corrections(unpaired)
-        await self._ask_about_pairs()
+        await self._query_pairs()
 
     def _refuse_similar(self, sender: Sender) -> None:
         """Refuse each row that would book both sides, while another party's similar trade has found no row."""
@@ -218,9 +218,9 @@ class Pairing:
                 rivals.add(drafted, f"draft {draft.id.hex()[:16]}")
         return rivals
 
-    async def _ask_about_venue_trades(self, sender: Sender, retired_day: int) -> None:
+    async def _query_venue_trades(self, sender: Sender, retired_day: int) -> None:
         """Ask the ledger which rows would meet a venue's trade or an allocation, and plan those as sides."""
-        for firm, candidates in self._rows_to_ask_about(sender, retired_day).items():
+        for firm, candidates in self._rows_to_query(sender, retired_day).items():
             rows = self._without_unneeded(candidates)
             # One query has one firm's rows, or they would match the other firm's. A row that names a trade books it.
             quantities = {_quantity_of(trade) for _, trade in rows}
@@ -230,7 +230,7 @@ class Pairing:
             for (row, trade), side in zip(rows, sides, strict=True):
                 self._follow_answer(row, trade, answers.get(side.id))
 
-    async def _ask_about_pairs(self) -> None:
+    async def _query_pairs(self) -> None:
         """Do not report a row as paired if the ledger would leave its side waiting, as for another client."""
         by_firm = defaultdict[bytes, dict[int, Instruct]](dict)
         for number, link in self._links.items():  # In the order of sending, which decides between near amounts.
@@ -243,9 +243,9 @@ class Pairing:
                 if side.id in answers and answers[side.id].answer == "new":
                     del self.paired[number]
 
-    def _rows_to_ask_about(self, sender: Sender, retired_day: int) -> dict[bytes, list[tuple[Row, Trade]]]:
+    def _rows_to_query(self, sender: Sender, retired_day: int) -> dict[bytes, list[tuple[Row, ImportedTrade]]]:
         """Return each firm's rows for which a venue has a trade of that day and security, or may have had one."""
-        market, rows = self._market, defaultdict[bytes, list[tuple[Row, Trade]]](list)
+        market, rows = self._market, defaultdict[bytes, list[tuple[Row, ImportedTrade]]](list)
         subjects = {firm: set(_venue_subjects(stated)) for firm, stated in self._stated.items()}
         if retired_day < 0 and not any(subjects.values()):
             return rows
@@ -258,7 +258,7 @@ class Pairing:
                 rows[firm].append((row, trade))
         return rows
 
-    def _without_unneeded(self, rows: list[tuple[Row, Trade]]) -> list[tuple[Row, Trade]]:
+    def _without_unneeded(self, rows: list[tuple[Row, ImportedTrade]]) -> list[tuple[Row, ImportedTrade]]:
         """Leave out the sides with a place of trade whose answers no report would show.
 
         Such a side enters as it is, whatever the answer. It is still needed if it competes with a row without a place.
@@ -268,12 +268,12 @@ class Pairing:
         contested = {_quantity_of(trade) for _, trade in rows if not (trade.by and (trade.venue or trade.otc))}
         return [each for at, each in enumerate(rows) if at < MAX_LISTED or _quantity_of(each[1]) in contested]
 
-    def _proposed_side(self, trade: Trade) -> Instruct:
+    def _proposed_side(self, trade: ImportedTrade) -> Instruct:
         """Return a row as a side. A row of both sides keeps its calendar, so that no cut-off refuses the question."""
         side = trade if trade.by else trade.own_side(self._market)._replace(calendar=trade.calendar)
         return side._replace(tolerance=tolerance_of(self._market, trade) if trade.amount else None).instruct()
 
-    def _follow_answer(self, row: Row, trade: Trade, answer: SideAnswer | None) -> None:
+    def _follow_answer(self, row: Row, trade: ImportedTrade, answer: SideAnswer | None) -> None:
         """Plan a row by the ledger's answer. Only a row that is known to be new may book both sides."""
         side = trade if trade.by else trade.own_side(self._market)
         if answer is None or answer.reason not in ("linked", "in_doubt"):
@@ -294,7 +294,7 @@ class Pairing:
             self._link(_Link(row, side))
             self._staging.note_discrepancy(row, "conflicting", trade.reference, doubt_text(answer.other), side.id)
 
-    def _refuse_planned(self, row: Row, trade: Trade, cause: str) -> None:
+    def _refuse_planned(self, row: Row, trade: ImportedTrade, cause: str) -> None:
         self._links.pop(row.id, None)
         self.paired.pop(row.id, None)
         self.refuse(row, trade, cause)
@@ -302,7 +302,7 @@ class Pairing:
     def _find_repeating_corrections(self, unpaired: defaultdict[bytes, ByTerms[int]]) -> None:
         """Find the rebookings of both sides whose terms another party has stated, on the ledger or in these files."""
         for row, _ in (each for page in self._staging.plans() for each in page):
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             if row.state != State.NEW or trade.by or not trade.own or trade.is_cancellation:
                 continue
             firm, other = map(self._market.firm, (trade.own, trade.other))
@@ -321,7 +321,7 @@ class Pairing:
         """Fail these rows only once sending begins, so that their wrong trades still go on hold."""
         for row in self._repeating:
             advice = "If it is that, cancel this trade, and give the row a new reference"
-            self.refuse(row, Trade._make(row.data), f"another party has stated the corrected terms. {advice}")
+            self.refuse(row, ImportedTrade._make(row.data), f"another party has stated the corrected terms. {advice}")
 
     def _keep_common_references(self, sender: Sender) -> None:
         """Turn each row with a common reference into a side, if it would become a new draft."""
@@ -344,16 +344,16 @@ class Pairing:
                 self._staging.set_data(row, tuple(trade.own_side(self._market)))
                 self.has_sides = True
 
-    def _unpaired_rows(self, sender: Sender) -> Iterator[tuple[Row, Trade]]:
+    def _unpaired_rows(self, sender: Sender) -> Iterator[tuple[Row, ImportedTrade]]:
         for row, trade in self._new_rows():
             separate = self._stated[self._market.firm(trade.own)].separate
             is_separate = self._options.is_separate(trade) or (separate and trade.both_sides().id in separate)
             if not (is_separate or row.id in self._named or self._is_shared(row, sender)):
                 yield row, trade
 
-    def _new_rows(self) -> Iterator[tuple[Row, Trade]]:
+    def _new_rows(self) -> Iterator[tuple[Row, ImportedTrade]]:
         for row in self._staging.rows("trades", State.NEW):
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             if trade.own and not trade.is_cancellation and not self._staging.has_plan(row):
                 if self._market.firm(trade.own) != self._market.firm(trade.other):
                     yield row, trade
@@ -397,7 +397,7 @@ class Pairing:
         is_one_sided = line.source == "counterparty" and (bool(line.own_reference) or line.status == "unmatched")
         return is_one_sided or line.is_unattributed
 
-    def _may_repeat(self, trade: Trade, line: FirmTrade) -> bool:
+    def _may_repeat(self, trade: ImportedTrade, line: FirmTrade) -> bool:
         """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
         return line.is_unattributed or not (trade.by or (line.reference and trade.common_reference))
 
@@ -408,7 +408,7 @@ class Pairing:
             if line.firm == firm:
                 stated.separate.add(line.deal)
             elif (row := self._row_of(firm, line)) and self._is_shared(row, sender):
-                by = self._market.signer(Trade._make(row.data).own)
+                by = self._market.signer(ImportedTrade._make(row.data).own)
                 self._shared.append(Job(row, b"", (PairBooking(line.id, by),), (by,)))
             else:
                 stated.bookings.add(DealTerms(line.terms, line.cash), line)
@@ -417,7 +417,7 @@ class Pairing:
         """Return a firm's row that has the reference and the terms of another firm's booking."""
         for salt in {self._options.salt(line.reference, day) for day in self.days[firm]}:
             if row := self._staging.find("trades", salt) or self._staging.find("trades", side_key(firm, salt)):
-                trade = Trade._make(row.data) if row.state != State.FAILED else None
+                trade = ImportedTrade._make(row.data) if row.state != State.FAILED else None
                 if (
                     trade
                     and self._market.firm(trade.own) == firm
@@ -428,14 +428,14 @@ class Pairing:
 
     def _is_shared(self, row: Row, sender: Sender) -> bool:
         """Return whether a row's reference itself names a trade or draft of both sides, so that it needs no side."""
-        trade = Trade._make(row.data)
+        trade = ImportedTrade._make(row.data)
         if trade.by:
             return False
         if row.state in (State.PRESENT, State.ENTERED) or self._staging.has_plan(row):
             return True
         return sender.has_drafts and sender.drafted_by_others(trade.salt, trade.operations()) is not None
 
-    async def _take_retired(self, trade: Trade, retired_day: int) -> bool:
+    async def _take_retired(self, trade: ImportedTrade, retired_day: int) -> bool:
         """Return whether another party's trade of equal terms has retired."""
         client, firm = self._market.client, self._market.firm(trade.own)
         if firm in self._market.absent:
@@ -458,7 +458,7 @@ class Pairing:
                     return True
         return False
 
-    def _find_changed(self, trade: Trade) -> FirmTrade | None:
+    def _find_changed(self, trade: ImportedTrade) -> FirmTrade | None:
         stated = self._stated[self._market.firm(trade.own)]
         for each in filter(None, (stated, stated.earlier)):
             for line in each.changed:
@@ -475,7 +475,7 @@ class Pairing:
         self._lists.note_compared(firm, line.trade)
         return not self._staging.has_seen(firm, line.id)
 
-    def _has_key(self, line: FirmTrade, trade: Trade) -> bool:
+    def _has_key(self, line: FirmTrade, trade: ImportedTrade) -> bool:
         """Return whether an instruction has a row's firms, security and trade date.
 
         In a venue's trade, a closed network may hide the other account's firm.
@@ -485,7 +485,7 @@ class Pairing:
         deliveries = (leg for leg in line.legs if leg.asset == trade.asset)
         return line.trade_day == trade.trade_day and any(is_hidden or {x.giver, x.taker} == firms for x in deliveries)
 
-    def _pair_by_reference(self, row: Row, trade: Trade, retired_day: int) -> None:
+    def _pair_by_reference(self, row: Row, trade: ImportedTrade, retired_day: int) -> None:
         stated = self._stated[self._market.firm(trade.own)]
         own = stated.own_sides.get(trade.both_sides().salt)
         if own and self._has_key(own, trade) and not self._options.is_separate(trade):
@@ -506,13 +506,13 @@ class Pairing:
                 # Only the ledger knows a retired trade's key.
                 self._link(_Link(row, trade.own_side(self._market)))
 
-    def _shares_reference(self, trade: Trade, line: FirmTrade) -> bool:
+    def _shares_reference(self, trade: ImportedTrade, line: FirmTrade) -> bool:
         """Return whether a row's own reference serves as the common one of an instruction that has it."""
         if line.source == "venue":
             return not self._options.is_separate(trade)
         return not trade.by and line.status == "unmatched"  # A row of both sides gives its trade its own reference.
 
-    async def _pair_by_terms(self, row: Row, trade: Trade, tolerance: int, sender: Sender) -> bool:
+    async def _pair_by_terms(self, row: Row, trade: ImportedTrade, tolerance: int, sender: Sender) -> bool:
         stated, terms = self._stated[self._market.firm(trade.own)], terms_of(self._market, trade)
         is_drafted = sender.has_draft(trade.salt) and sender.has_open_draft(trade.salt, trade.operations())
         for booked in stated.bookings.within(terms, tolerance):
@@ -544,7 +544,7 @@ class Pairing:
             self.refuse(row, trade, f"{cause}. If it is that, remove the row")
         return bool(lines)
 
-    def _take(self, row: Row, trade: Trade, line: FirmTrade) -> None:
+    def _take(self, row: Row, trade: ImportedTrade, line: FirmTrade) -> None:
         self._stated[self._market.firm(trade.own)].trades.pop(line.id, None)
         side = trade.own_side(self._market)._replace(common_reference=line.reference or trade.common_reference)
         if line.status != "unmatched" and not line.reference:
@@ -555,7 +555,7 @@ class Pairing:
                 side = side._replace(tolerance=tolerance_of(self._market, trade))
             self._link(_Link(row, side), line.id, line.own_reference or line.reference)
 
-    async def _join(self, row: Row, trade: Trade, booking: UnpairedBookingLine) -> None:
+    async def _join(self, row: Row, trade: ImportedTrade, booking: UnpairedBookingLine) -> None:
         """Plan a row as the second booking of a trade."""
         side = trade.own_side(self._market)
         link = _Link(row, side._replace(common_reference=booking.reference), (PairBooking(booking.id, side.by),))
@@ -590,7 +590,7 @@ class Pairing:
         if instruction and len(self.paired) < MAX_LISTED:
             self.paired[link.row.id] = PairedRow(link.side.reference, theirs, instruction.hex())
 
-    def refuse(self, row: Row, trade: Trade, cause: str) -> None:
+    def refuse(self, row: Row, trade: ImportedTrade, cause: str) -> None:
         refuse_repeat(self._staging, row, trade, cause)
 
     async def list_trades(self, sender: Sender) -> None:
@@ -691,7 +691,7 @@ class Pairing:
         return sorted(found, key=lambda each: each.reference)
 
 
-def _quantity_of(trade: Trade) -> tuple[int, bytes, int]:
+def _quantity_of(trade: ImportedTrade) -> tuple[int, bytes, int]:
     """Return the terms that all rows share which may compete for one trade."""
     return trade.trade_day, trade.asset, trade.quantity
 
@@ -728,7 +728,7 @@ def _pages(jobs: list[Job]) -> Iterator[list[Job]]:
     return (jobs[at : at + PAGE] for at in range(0, len(jobs), PAGE))
 
 
-def _books_only(operations: tuple[Operation, ...], side: Trade) -> bool:
+def _books_only(operations: tuple[Operation, ...], side: ImportedTrade) -> bool:
     """Return whether a draft enters exactly a row's trade, in the row's own account. The other firm chooses its own."""
     instruct, affirm = without_stamp(operations)
     assert isinstance(instruct, Instruct)

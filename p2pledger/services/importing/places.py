@@ -18,7 +18,7 @@ from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, rea
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.text.display import escape_invisible
-from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade
+from p2pledger.services.importing.booking import DERIVED_REFERENCE, ImportedTrade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import DESCRIPTION, OPTION, PLACE_OF_TRADE
@@ -34,7 +34,7 @@ class Places:
         self._venues: dict[bytes, Sequence[VenueName]] = {}
         self._unknown: dict[str, None] = {}
 
-    async def apply(self, trade: Trade, texts: Sequence[str], source: str) -> Trade:
+    async def apply(self, trade: ImportedTrade, texts: Sequence[str], source: str) -> ImportedTrade:
         """Return a row with the place that its texts name. Raises ``BadCell``."""
         if source == DESCRIPTION and not trade.own:
             return trade
@@ -52,7 +52,7 @@ class Places:
             raise BadCell(PLACE_OF_TRADE, cause)
         return trade._replace(venue=place.venue, otc=place.otc, is_place_explicit=source != DESCRIPTION)
 
-    def declare_separate(self, trade: Trade) -> Trade:
+    def declare_separate(self, trade: ImportedTrade) -> ImportedTrade:
         """Return a row that ``--separate`` declares to be no venue's trade, unless it names its venue."""
         return trade._replace(otc=True) if self._is_security(trade.asset) and not trade.venue else trade
 
@@ -74,7 +74,7 @@ class Places:
     def _is_security(self, asset: bytes) -> bool:
         return self._market.assets[asset].kind == AssetKind.SECURITY
 
-    def _can_be_side(self, trade: Trade) -> bool:
+    def _can_be_side(self, trade: ImportedTrade) -> bool:
         if trade.by:
             return True
         is_between_firms = self._market.firm(trade.seller) != self._market.firm(trade.buyer)

@@ -23,7 +23,7 @@ from p2pledger.primitives.market.parties import OpenSubAccount, RegisterAccount,
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import MAX_REHEARSED, MAX_REHEARSED_BYTES
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 ACCEPTED: Final = Outcome(b"", 0, 0, Reason.OK, WHOLE_TRANSACTION)
 _IN_PARTS: Final = (

@@ -24,7 +24,7 @@ from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.client.api.sending.submissions import TURNS_TO_SEND
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.market.features.drafts.rules import MOST_OPEN
+from p2pledger.market.features.drafts.rules import MAX_OPEN
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import Instruct
@@ -32,7 +32,7 @@ from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.responses.labels import label_assets
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.rehearsal import Rehearsal, Step
@@ -219,7 +219,7 @@ class Sender:
         if not missing:
             return job
         posters = [account for account in here if account in market.own] or market.own[:1]  # Those that ``load`` asks.
-        by = next((account for account in posters if self._open[account] < MOST_OPEN), None)
+        by = next((account for account in posters if self._open[account] < MAX_OPEN), None)
         if by is None:
             self._staging.mark(job.row, State.WAITING)
             return None

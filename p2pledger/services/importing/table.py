@@ -317,7 +317,7 @@ class TableReader:
                         cause = f'the mapping calls the column "{EMPTY}", but this cell is not. Name its meaning there'
                         self._problem(line, layout.label(at)[:60], cause)
                 for at in remarks:
-                    if _says_cancelled(remark := _at(row, at)) and not any(_at(row, each) for each in actions):
+                    if _is_cancelled_text(remark := _at(row, at)) and not any(_at(row, each) for each in actions):
                         how = "Name the column as status in a mapping, or skip such rows"
                         how += ", or leave it out with --ignore" * (not CLASSIFIER.search(names[at]))
                         self._problem(line, names[at][:60], f"{remark!r} suggests that the trade is cancelled. {how}")
@@ -476,7 +476,7 @@ def _at(row: Sequence[Cell], at: int) -> Cell:
     return row[at] if at < len(row) else ""
 
 
-def _says_cancelled(cell: Cell) -> bool:
+def _is_cancelled_text(cell: Cell) -> bool:
     return isinstance(cell, str) and NOT_LIVE.match(cell) is not None
 
 

@@ -36,7 +36,7 @@ from p2pledger.primitives.market.bookings import (
     booking_digest,
 )
 from p2pledger.primitives.responses.bookings import BookedTradeList, UnpairedBookingLine
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.equal_terms import UNAVAILABLE, ByTerms, refuse_repeat, terms_of, tolerance_of
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.sending import Job, Sender
@@ -95,16 +95,16 @@ class TradeLists:
         if self.other_lister(firm, trade) or self.is_unattributed(firm, trade):
             self._compared[firm].add(trade[:PREFIX_BYTES])
 
-    def key_mark(self, trade: Trade) -> bytes:
+    def key_mark(self, trade: ImportedTrade) -> bytes:
         firms = sorted(map(self._market.firm, (trade.seller, trade.buyer)))
         return _mark(trade.common_reference, *firms, trade.asset, trade.trade_day)
 
-    def has_common_reference(self, trade: Trade) -> bool:
+    def has_common_reference(self, trade: ImportedTrade) -> bool:
         """Return whether a row's counterparty has listed a trade with its common reference."""
         firm, other = map(self._market.firm, (trade.own, trade.other))
         return bool(trade.common_reference) and self.other_lister(firm, self.key_mark(trade)) == other
 
-    def may_pair(self, trade: Trade, listed: bytes) -> bool:
+    def may_pair(self, trade: ImportedTrade, listed: bytes) -> bool:
         """Return whether the common references allow that a row is a trade which its counterparty has listed."""
         firm, other = map(self._market.firm, (trade.own, trade.other))
         if self.has_common_reference(trade):
@@ -118,7 +118,7 @@ class TradeLists:
         days: defaultdict[tuple[bytes, bytes], set[int]] = defaultdict(set)
         rows: dict[tuple[bytes, bytes], Row] = {}
         for row in self._staging.rows("trades", State.NEW, *[State.PRESENT] * any(self.listers.values())):
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             if trade.by or trade.is_cancellation or not (own := self._rows.account_of(row, trade)):
                 continue
             firm, other = market.firm(own), market.firm(trade.buyer if own == trade.seller else trade.seller)
@@ -142,7 +142,7 @@ class TradeLists:
         ]
         await sender.enter([jobs], lambda job, outcome: outcome.check())
 
-    def _record(self, trade: Trade) -> bytes:
+    def _record(self, trade: ImportedTrade) -> bytes:
         terms = terms_of(self._market, trade)
         return LIST_RECORD.pack(BOOKED if trade.own else UNATTRIBUTED, terms.digest, trade.id, terms.cash)
 
@@ -182,7 +182,7 @@ class TradeLists:
 
     def _prefixes_in_files(self) -> set[bytes]:
         rows = self._staging.rows("trades", State.NEW, State.PRESENT, State.ENTERED)
-        return {Trade._make(row.data).both_sides().id[:PREFIX_BYTES] for row in rows}
+        return {ImportedTrade._make(row.data).both_sides().id[:PREFIX_BYTES] for row in rows}
 
     async def _refuse_overtaken(self, firm: bytes, lists: list[BookedTradeList]) -> None:
         if not self._rows.has_blotter and all(by == firm and x[0] != UNATTRIBUTED for by, x in _records(lists)):

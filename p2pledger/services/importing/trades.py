@@ -19,10 +19,10 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.importing.arithmetic import StatedAmounts
-from p2pledger.services.importing.booking import REPLACE, Trade, reference_salt, side_key
+from p2pledger.services.importing.booking import REPLACE, ImportedTrade, reference_salt, side_key
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
 from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, RETIRED, SETTLED, Options
@@ -45,7 +45,7 @@ _MAX_ROUNDS: Final = 8
 class Trades:
     """The trades of an import.
 
-    After ``check``, a row's data are the fields of a ``Trade``, and its day is the settlement date.
+    After ``check``, a row's data are the fields of a ``ImportedTrade``, and its day is the settlement date.
     """
 
     def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options, format: Format) -> None:
@@ -53,7 +53,7 @@ class Trades:
         self._today = market.now_ms // DAY_MS
         self._options, self._format = options, format
         self._first_day = day_of_text(format.settle_from) if format.settle_from else 0
-        self._by_dates: dict[tuple[int, int, str], Trade] = {}
+        self._by_dates: dict[tuple[int, int, str], ImportedTrade] = {}
         """One trade for each combination of dates and calendar."""
         self._are_plain = not options.correct
         """Whether no row has an action or a doubt."""
@@ -69,7 +69,7 @@ class Trades:
         await self._staging.check("trades", self._check)
         if self._options.separate and not self._staging.problem_count:
             rows = self._staging.rows("trades", State.NEW)
-            if self._options.separate.difference(reference_salt(Trade(*row.data).reference) for row in rows):
+            if self._options.separate.difference(reference_salt(ImportedTrade(*row.data).reference) for row in rows):
                 raise InvalidInput("--separate names a reference that no row has", code="usage")
 
     async def _check(self, row: Row) -> None:
@@ -82,7 +82,7 @@ class Trades:
             written = await self.unreferenced.identify(row, await self._read_trade(row), party, action)
             same = self._staging.find("trades", self._options.salt(written, trade_day))
             if same is not None and same.source != row.source and same.state == State.NEW:
-                if not action or Trade(*same.data).is_cancellation:  # Two files have the same whole day.
+                if not action or ImportedTrade(*same.data).is_cancellation:  # Two files have the same whole day.
                     self._staging.mark(row, State.SUPERSEDED)
                     return
         if replaces and action in (CANCEL, VOID):  # The cancellation has a reference of its own.
@@ -146,22 +146,22 @@ class Trades:
         seller, buyer = await market.account("seller", row.data[3]), await market.account("buyer", row.data[4])
         return market.sender(own, buyer if own == seller else seller)
 
-    def _own_account(self, trade: Trade, party: bytes) -> bytes:
+    def _own_account(self, trade: ImportedTrade, party: bytes) -> bytes:
         """Return the side of a trade that is a party's account or its customer's; empty unless there is just one."""
         if party in (trade.seller, trade.buyer):
             return party
         sides = [each for each in (trade.seller, trade.buyer) if self._market.signer(each) == party]
         return sides[0] if len(sides) == 1 else b""
 
-    def _blotter_account(self, trade: Trade, party: str) -> bytes:
+    def _blotter_account(self, trade: ImportedTrade, party: str) -> bytes:
         """Return the side from whose books a row of both sides comes: the only local one, or else its party's."""
         local = list(filter(self._market.keys_of, (trade.seller, trade.buyer)))
         if len(local) == 2 and party:
             return self._own_account(trade, self._market.known_account(party))
         return local[0] if len(local) == 1 else b""
 
-    def _with_owner(self, row: Row, trade: Trade, own: bytes, **of_side: Any) -> Trade:
-        """Return a trade with its owner's terms. ``of_side`` has the further fields of ``Trade.own_side``."""
+    def _with_owner(self, row: Row, trade: ImportedTrade, own: bytes, **of_side: Any) -> ImportedTrade:
+        """Return a trade with its owner's terms. ``of_side`` has the further fields of ``ImportedTrade.own_side``."""
         self.pairing.days[self._market.firm(own)].add(trade.trade_day)
         tolerance = None
         if self._format.cash_tolerance and trade.amount:
@@ -176,7 +176,7 @@ class Trades:
     def adopt_drafts(self, sender: Sender) -> None:
         """Turn each own side that an open draft would book too into a row of both sides."""
         for row in self._staging.rows("trades", State.NEW) if sender.has_drafts and self.search.reads_sides else ():
-            trade = Trade(*row.data)
+            trade = ImportedTrade(*row.data)
             both = trade.both_sides()
             if trade.by and not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
@@ -187,7 +187,7 @@ class Trades:
         if not (self.search.reads_both_sides and sender.has_drafts):
             return
         for row in self._staging.rows("trades", State.NEW, State.PRESENT):
-            trade = Trade(*row.data)
+            trade = ImportedTrade(*row.data)
             if trade.by or (row.state == State.PRESENT and not trade.is_cancellation):
                 continue
             if sender.was_refused(salt := side_key(self._market.own[0], trade.salt)):
@@ -197,7 +197,7 @@ class Trades:
 
     async def _read_trade(
         self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")
-    ) -> Trade:
+    ) -> ImportedTrade:
         """Return a row's trade. ``marks`` are its ``action``, ``needs_original`` and ``written``."""
         market = self._market
         traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data[1:10]
@@ -234,7 +234,7 @@ class Trades:
         elif (settle_day := _parse_day(settles)) < trade_day:
             raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
         days, (action, needs_original, written) = (trade_day, max(settle_day, self._first_day)), marks
-        return Trade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written, 0, doubt)
+        return ImportedTrade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written, 0, doubt)
 
     def _earlier(self, salt: bytes, action: str) -> Row | None:
         """Return the earlier row with the same reference, or None if the new row may not repeat that reference.
@@ -247,11 +247,11 @@ class Trades:
             if action:
                 raise BadCell("reference", "")
             return None
-        return earlier if action or Trade(*earlier.data).is_cancellation else None
+        return earlier if action or ImportedTrade(*earlier.data).is_cancellation else None
 
-    def _supersede(self, earlier: Row, row: Row, trade: Trade) -> Trade:
+    def _supersede(self, earlier: Row, row: Row, trade: ImportedTrade) -> ImportedTrade:
         """Let a later row replace an earlier one with the same reference, and return the resulting trade."""
-        before = Trade(*earlier.data)
+        before = ImportedTrade(*earlier.data)
         if trade.action == CANCEL and before.action != REPLACE and before.terms != trade.terms:
             raise BadCell("reference", f"it cancels row {earlier.line}, but with other terms")
         if not trade.action and (before.action == REPLACE or before.terms == trade.terms):
@@ -261,7 +261,7 @@ class Trades:
         action = REPLACE if trade.is_cancellation and before.action == AMEND else trade.action or AMEND
         return trade._replace(action=action, needs_original=before.needs_original)
 
-    def _replace(self, row: Row, trade: Trade, written: str) -> None:
+    def _replace(self, row: Row, trade: ImportedTrade, written: str) -> None:
         """Add a row that cancels the trade which ``trade`` replaces, unless the files already cancel it."""
         salt, reference = self._options.salt(written, trade.trade_day), plain_reference(written)
         if trade.by:
@@ -269,9 +269,9 @@ class Trades:
         earlier = self._staging.find("trades", salt)
         if earlier is not None and earlier.state == State.FAILED:
             raise BadCell("replaces", "")
-        if earlier is not None and Trade(*earlier.data).is_cancellation:
+        if earlier is not None and ImportedTrade(*earlier.data).is_cancellation:
             return
-        needs_original = earlier is None or Trade(*earlier.data).needs_original
+        needs_original = earlier is None or ImportedTrade(*earlier.data).needs_original
         undo = trade._replace(salt=salt, reference=reference, action=REPLACE, needs_original=needs_original)
         added = self._staging.add_checked("trades", row, tuple(undo._replace(written=written)), trade.settle_day)
         if earlier is None:
@@ -287,7 +287,7 @@ class Trades:
         staging, sees = self._staging, self._market.sees_trades
 
         async def check(row: Row) -> None:
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             is_absent = bool(trade.action) and not staging.has_plan(row)
             if is_absent and not (await sees(trade.seller, trade.asset) or await sees(trade.buyer, trade.asset)):
                 hint = "Import the correction in the directory of one of its sides, or of their custodian"
@@ -318,7 +318,7 @@ class Trades:
                 why = bad.cause.partition(". ")[0]
                 staging.fail(row, bad.column, f"trade {plan.booked.reference} is too old to reverse: {why}")
 
-    def _check_dates(self, trade: Trade, *, is_new: bool = True) -> None:
+    def _check_dates(self, trade: ImportedTrade, *, is_new: bool = True) -> None:
         market = self._market
         calendar = market.calendars[trade.calendar]
         day, today = calendar.moved_on(trade.settle_day)[0], calendar.day_of(market.now_ms)
@@ -363,7 +363,7 @@ class Trades:
             return
         for page in self._pending():
             for row in page:
-                left.update({place: max(0, units) for place, units in Trade._make(row.data).changes()})
+                left.update({place: max(0, units) for place, units in ImportedTrade._make(row.data).changes()})
 
         def lacking(changes: Changes) -> tuple[Position, int] | None:
             for place, change in changes:
@@ -376,7 +376,7 @@ class Trades:
             has_advanced = False
             for page in staging.pages("trades", state, by_day=True):
                 for row in page:
-                    if not self._is_due(trade := Trade._make(row.data)):
+                    if not self._is_due(trade := ImportedTrade._make(row.data)):
                         continue
                     is_ours = market.keys_of(trade.seller) and market.keys_of(trade.buyer)
                     changes = trade.changes()
@@ -391,19 +391,23 @@ class Trades:
                 await trio.lowlevel.checkpoint()
             state = State.SHORT
         for row in staging.rows("trades", State.SHORT):
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             (account, asset), needed = lacking(trade.changes()) or ((b"", b""), 0)
             cause = f"{market.name(account)} needs {market.amount(asset, needed)}, and would have"
             column = "quantity" if asset == trade.asset else "amount"
             staging.fail(row, column, f"{cause} {market.amount(asset, left[account, asset])}")
 
-    def _is_due(self, trade: Trade) -> bool:
+    def _is_due(self, trade: ImportedTrade) -> bool:
         return not (trade.calendar or trade.by) and trade.settle_day <= self._today and not trade.is_cancellation
 
     def _pending(self) -> Iterator[list[Row]]:
         """Yield pages of the trades that are on the ledger and could settle now."""
         for page in self._staging.with_status(PENDING):
-            yield [row for row, _, _ in page if row.id in self.search.due_links or self._is_due(Trade._make(row.data))]
+            yield [
+                row
+                for row, _, _ in page
+                if row.id in self.search.due_links or self._is_due(ImportedTrade._make(row.data))
+            ]
 
     async def enter(self, sender: Sender) -> None:
         """Send the corrections and the new trades. Rows that the other firm books meanwhile are compared again."""
@@ -424,7 +428,9 @@ class Trades:
             await pairing.plan(sender, self.search.retired_day)
             await self._list_trades(sender)
         for row in () if sender.is_dry_run else deferred:
-            pairing.refuse(row, Trade(*row.data), "the counterparty has booked these terms. Run the import again")
+            pairing.refuse(
+                row, ImportedTrade(*row.data), "the counterparty has booked these terms. Run the import again"
+            )
 
     async def _list_trades(self, sender: Sender) -> None:
         if not self._has_only_sides:  # The ledger compares sides itself.
@@ -449,7 +455,7 @@ class Trades:
                 return
             if outcome.ok:
                 staging.mark(job.row, State.ENTERED)
-            elif outcome.code == Reason.ALREADY_BOOKED and Trade._make(job.row.data).own:
+            elif outcome.code == Reason.ALREADY_BOOKED and ImportedTrade._make(job.row.data).own:
                 staging.mark(job.row, State.DEFERRED)
             elif outcome.code == Reason.IDENTIFIER_USED:  # Another run has sent it since the search.
                 raced.append(job.row)
@@ -477,7 +483,7 @@ class Trades:
         tables = map(staging.counts, ("parties", "instruments", "holdings", "trades"))
         others_wait = any(counts[State.DRAFTED] for counts in tables) or any(self._pending())
         for row in staging.rows("trades", State.SHORT, State.NEW):
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             if row.state == State.NEW:
                 staging.fail(row, "reference", "the ledger has this reference, in a trade that cannot be read here")
             elif others_wait:
@@ -489,7 +495,7 @@ class Trades:
                 staging.fail(row, "", f"it was not entered: {assets}")
 
     def _job(self, row: Row) -> Job:
-        trade, market = Trade._make(row.data), self._market
+        trade, market = ImportedTrade._make(row.data), self._market
         if trade.by:
             needs = trade.seller, trade.buyer, trade.asset, trade.money
             return Job(row, trade.salt, (trade.side_to_send(market),), (trade.by,), needs)
@@ -504,7 +510,7 @@ class Trades:
     def _settlements(self, page: list[Row]) -> list[Job]:
         jobs = []
         for row in page:
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             local = filter(self._market.keys_of, (trade.seller, trade.buyer))
             if by := self.search.due_links.get(row.id) or next(local, None):
                 jobs.append(Job(row, b"", (Settle(trade.id, by),), (by,)))
@@ -523,7 +529,9 @@ class Trades:
     def repeats_rows(self) -> bool:
         """Whether the files are loaded again. A file of new rows and corrections need not have the whole day."""
         rows = partial(self._staging.rows, "trades", State.PRESENT)
-        corrections = set() if self._are_plain else {(x.source, x.line) for x in rows() if Trade._make(x.data).action}
+        corrections = (
+            set() if self._are_plain else {(x.source, x.line) for x in rows() if ImportedTrade._make(x.data).action}
+        )
         return any((row.source, row.line) not in corrections for row in rows())
 
     @property
@@ -535,7 +543,7 @@ class Trades:
     def _has_only_sides(self) -> bool:
         return self.search.reads_sides and not (self.search.reads_both_sides or self.search.has_both_sides)
 
-    def _counted_account(self, trade: Trade) -> bytes:
+    def _counted_account(self, trade: ImportedTrade) -> bytes:
         """Return the only account whose holdings a row accounts for; empty if the other has no rows of its own."""
         return trade.own if trade.by or self._market.firm(trade.other) in self.pairing.days else b""
 
@@ -545,8 +553,8 @@ class Trades:
         for page in self._staging.with_status(SETTLED, RETIRED, if_changed=(PENDING, CANCELLING, CANCELLED)):
             for row, status, changes in page:
                 if changes is None and status in (SETTLED, RETIRED):
-                    changes = Trade._make(row.data).changes()
-                own = self._counted_account(Trade._make(row.data)) if self.has_sides else b""
+                    changes = ImportedTrade._make(row.data).changes()
+                own = self._counted_account(ImportedTrade._make(row.data)) if self.has_sides else b""
                 for place, change in changes or ():
                     moved[place] += change * (not own or place[0] == own)
             await trio.lowlevel.checkpoint()

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.bookings import FirmTrade
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.equal_terms import (
     UNAVAILABLE,
     ByTerms,
@@ -40,7 +40,7 @@ class UnattributedRows:
         self.compared: set[bytes] = set()
         """The trades on the ledger with which the rows were compared."""
 
-    def add(self, row: Row, trade: Trade) -> None:
+    def add(self, row: Row, trade: ImportedTrade) -> None:
         firms = {self._market.firm(trade.seller), self._market.firm(trade.buyer)}
         self._firms[row.source] = self._firms.get(row.source, firms) & firms
 
@@ -48,15 +48,15 @@ class UnattributedRows:
     def has_blotter(self) -> bool:
         return any(self._firms.values())
 
-    def account_of(self, row: Row, trade: Trade) -> bytes:
+    def account_of(self, row: Row, trade: ImportedTrade) -> bytes:
         """Return a row's own account, or else that of a firm whose blotter its table may be; empty if there is none."""
         firm = min(self._firms.get(row.source, ()), default=b"")
         return trade.own or next((x for x in (trade.seller, trade.buyer) if self._market.firm(x) == firm), b"")
 
-    def new_rows(self) -> Iterator[tuple[Row, Trade, bytes]]:
+    def new_rows(self) -> Iterator[tuple[Row, ImportedTrade, bytes]]:
         """Yield each blotter's row that would enter for both sides and is not declared separate, with its firm."""
         for row in self._staging.rows("trades", State.NEW):
-            trade = Trade._make(row.data)
+            trade = ImportedTrade._make(row.data)
             if trade.by or trade.is_cancellation or self._options.is_separate(trade):
                 continue
             if account := self.account_of(row, trade):
@@ -84,7 +84,7 @@ class UnattributedRows:
             else:
                 self._refuse_near(row, trade, near)
 
-    def _refuse_near(self, row: Row, trade: Trade, near: NearTrades) -> None:
+    def _refuse_near(self, row: Row, trade: ImportedTrade, near: NearTrades) -> None:
         if trade.own or self._staging.has_plan(row):  # A correction replaces its trade, and adds none.
             return
         if name := near.find_near(trade):
@@ -130,7 +130,7 @@ class UnattributedRows:
             for _, terms in terms_by_counterparty(market, firm, line):
                 causes.add(terms, f"trade {name_of(line)} has these terms")
         for row in self._staging.rows("trades", State.NEW):
-            if row.source != source and not (trade := Trade._make(row.data)).is_cancellation:
+            if row.source != source and not (trade := ImportedTrade._make(row.data)).is_cancellation:
                 causes.add(terms_of(market, trade), f"trade {trade.reference} of another file has these terms")
                 near.add(trade, f"trade {trade.reference} of another file")
         for row, trade, _ in self.new_rows() if causes.lists else ():

@@ -22,7 +22,7 @@ from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.text.dates import day_text
-from p2pledger.services.importing.booking import DERIVED_REFERENCE, Trade, reference_salt, version_salt
+from p2pledger.services.importing.booking import DERIVED_REFERENCE, ImportedTrade, reference_salt, version_salt
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import BadCell, Row, Staging, State
@@ -44,7 +44,7 @@ class UnreferencedTrades:
         self._spans: defaultdict[str, dict[int, tuple[str, str]]] = defaultdict(dict)
         """For each account, the first and the last date of each file."""
 
-    async def identify(self, row: Row, trade: Trade, party: str, action: str) -> str:
+    async def identify(self, row: Row, trade: ImportedTrade, party: str, action: str) -> str:
         """Return a row's reference, whose last part ``compare`` fills in. Raises ``BadCell``."""
         if action == AMEND:
             raise BadCell("action", "a row without a reference does not say which trade it amends")
@@ -94,7 +94,7 @@ class UnreferencedTrades:
                     missing[salt] = files[0], found
 
         async def complete(row: Row) -> None:
-            trade = Trade(*row.data)
+            trade = ImportedTrade(*row.data)
             if (parts := DERIVED_REFERENCE.fullmatch(trade.reference)) and (
                 day := (parts["account"], parts["date"])
             ) in digests:
@@ -136,7 +136,7 @@ class UnreferencedTrades:
         delivery, payment = whole.legs[0], whole.legs[-1]
         legs = delivery.asset, delivery.amount, payment.asset, payment.amount * (len(whole.legs) > 1)
         days, sides = (whole.trade_day, found.settle_day), (delivery.giver, delivery.taker)
-        trade = Trade(salt, found.reference, *days, *sides, *legs, whole.calendar, CANCEL)
+        trade = ImportedTrade(salt, found.reference, *days, *sides, *legs, whole.calendar, CANCEL)
         if self._cancels_missing:
             for side in sides:
                 await market.read_policy(side)

@@ -58,18 +58,18 @@ class Answers:
         found = (await self.client.instruction(message.instruction)).statement if message.instruction else None
         return cancellation_advice(message, envelope, found, self.settings)
 
-    async def _is_overdue(self, told: InstructionStatement) -> bool:
+    async def _is_overdue(self, response: InstructionStatement) -> bool:
         """Return whether the cut-off of the settlement date has passed. An idle network makes no block then."""
         client, calendar = self.client, NO_CALENDAR
-        if told.calendar:
-            before = (int.from_bytes(calendar_key(told.calendar)) - 1).to_bytes(16)
+        if response.calendar:
+            before = (int.from_bytes(calendar_key(response.calendar)) - 1).to_bytes(16)
             calendar = CalendarRow.decode((await client.rows(int(Table.CALENDARS), after=before, limit=1)).lines[0][1])
         now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
         if isinstance(client, Earlier):
             now_ms = max(client.of.time_ms, min(client.of.asked_ms, now_ms))
         elif height := await client.final_height():
             now_ms = max(now_ms, Block.decode((await client.block(height)).block).header.time_ms)
-        return now_ms >= calendar.cut_off_ms(calendar.moved_on(told.line.settle_day)[0])
+        return now_ms >= calendar.cut_off_ms(calendar.moved_on(response.line.settle_day)[0])
 
     async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
         """Return a confirmation (sese.025) for a part, counted from 1, or else for the latest settlement.
@@ -80,27 +80,27 @@ class Answers:
         if isinstance(found, Message):
             raise InvalidInput(f"{text} has not been entered on the ledger", why=found.reason, code="not_settled")
         reasons, recipient = await self.own_side(found, text, account)
-        told = reasons.told
-        trade = await self._linked_trade(told)
+        reported = reasons.told
+        trade = await self._linked_trade(reported)
         parts = (
-            [_as_stated(each, told, trade) for each in await parts_of(self.client, trade)]
+            [_as_stated(each, reported, trade) for each in await parts_of(self.client, trade)]
             if trade
-            else await parts_of(self.client, told)
+            else await parts_of(self.client, reported)
         )
         if not 0 <= part <= len(parts):
             raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
-        if replacement_of(told) and parts and all(each.line.settlement == "settled" for each in parts):
+        if replacement_of(reported) and parts and all(each.line.settlement == "settled" for each in parts):
             # Allocations leave no rest, so the one that settled last completes the trade.
             last = max(range(len(parts)), key=lambda at: (max(each.height for each in parts[at].moments), at))
             if part in (0, last + 1):
-                return confirmation(told, parts[last], recipient, "PARC")
+                return confirmation(reported, parts[last], recipient, "PARC")
         if part:
-            return confirmation(told, parts[part - 1], recipient, "PAIN")
-        if parts and told.line.settlement != "settled":
+            return confirmation(reported, parts[part - 1], recipient, "PAIN")
+        if parts and reported.line.settlement != "settled":
             hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
             raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
-        settled = trade or await self.principal(told)
-        return confirmation(told, _as_stated(settled, told, settled), recipient, "PARC" if parts else "")
+        settled = trade or await self.principal(reported)
+        return confirmation(reported, _as_stated(settled, reported, settled), recipient, "PARC" if parts else "")
 
     async def _find(self, text: str, account: bytes) -> bytes | Message:
         if account and (own := await find_instruction(self.client, instruction_id(account, text))):
@@ -150,31 +150,31 @@ class Answers:
         request = entered_request(self.inbox.body(origin.number))
         return found, Recipient(account, self.names, self.settings, request, request.tx_id)
 
-    async def _linked_trade(self, told: InstructionStatement) -> InstructionStatement | None:
+    async def _linked_trade(self, response: InstructionStatement) -> InstructionStatement | None:
         """Return the trade of a linked side; None for any other instruction."""
-        if not told.pair:
+        if not response.pair:
             return None
-        trade = (await self.client.instruction(told.pair)).statement
-        return None if trade.pair == told.line.id else trade
+        trade = (await self.client.instruction(response.pair)).statement
+        return None if trade.pair == response.line.id else trade
 
-    async def principal(self, told: InstructionStatement) -> InstructionStatement:
-        """Return the instruction whose legs actually moved: ``told``, or the instruction that it was matched with.
+    async def principal(self, response: InstructionStatement) -> InstructionStatement:
+        """Return the instruction whose legs actually moved: ``response``, or the instruction that it was matched with.
 
         The amounts of two matched instructions may differ within the tolerance, and only one instruction's legs settle.
         """
-        if not told.pair or told.line.settlement != "settled":
-            return told
-        other = (await self.client.instruction(told.pair)).statement
-        if other.pair != told.line.id:  # It is linked.
+        if not response.pair or response.line.settlement != "settled":
+            return response
+        other = (await self.client.instruction(response.pair)).statement
+        if other.pair != response.line.id:  # It is linked.
             return other
-        if set(other.legs) == set(told.legs):
-            return told
-        height, skip = max(moment.height for moment in told.moments), 0
+        if set(other.legs) == set(response.legs):
+            return response
+        height, skip = max(moment.height for moment in response.moments), 0
         while lines := (await self.client.settled(height, skip=skip)).statement.lines:
-            if any(line.id == told.pair for line in lines):
+            if any(line.id == response.pair for line in lines):
                 return other
             skip += len(lines)
-        return told
+        return response
 
 
 def _as_stated(

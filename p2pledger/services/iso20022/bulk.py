@@ -10,11 +10,11 @@ from typing import Final
 from xml.parsers.expat import ExpatError, ParserCreate
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.services.iso20022.inbox import MOST_BYTES, MOST_OPEN
+from p2pledger.services.iso20022.inbox import MAX_BYTES, MAX_OPEN
 from p2pledger.services.iso20022.schemas import check_element, decoded, refuse_doctype
 
 MAX_FILE_BYTES: Final = 16 * 2**20
-MAX_MESSAGES: Final = MOST_OPEN
+MAX_MESSAGES: Final = MAX_OPEN
 _MAX_NAMES: Final = 10_000
 """The maximum number of distinct element and attribute names, since the parser keeps each."""
 _MAX_NAMESPACES: Final = 32
@@ -50,7 +50,7 @@ class _Splitter:
         parser.StartDoctypeDeclHandler = refuse_doctype
         parser.StartElementHandler, parser.EndElementHandler = self._start, self._end
         for at in range(0, len(self._data), _CHUNK_BYTES):
-            if at - self._last_event > MOST_BYTES:
+            if at - self._last_event > MAX_BYTES:
                 raise ValueError("an XML tag or text is longer than the limit for a whole message")
             parser.Parse(self._data[at : at + _CHUNK_BYTES])
         parser.Parse(b"", True)

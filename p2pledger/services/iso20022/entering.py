@@ -57,7 +57,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.matching import VenueName
 from p2pledger.primitives.responses.views import InstructionStatement
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.definitions import fetch_definitions
@@ -325,7 +325,7 @@ class Gateway:
             operations.append(SetHold(instruct.id, instruct.by, True))
         payer, keypairs = await self._signers(operations, message.sender)
         is_known = self.inbox.origin_of(instruct.id) is not None
-        if is_known or await self._has_entered(instruct.id, ask_index=False):
+        if is_known or await self._has_entered(instruct.id, query_index=False):
             correction = await correction_if_rejected(self.client, instruct)
             if correction and not self._was_entered(request, instruct.id):
                 operations[0] = correction
@@ -374,12 +374,12 @@ class Gateway:
             what = f"{sender or 'this directory'} cannot sign for the account"
             raise Rejected(what, why=error.what, code="SAFE") from None
 
-    async def _has_entered(self, identifier: bytes, *, ask_index: bool = True) -> bool:
+    async def _has_entered(self, identifier: bytes, *, query_index: bool = True) -> bool:
         """Return whether an instruction is in the state or has retired.
 
         Within the duplicate window, the node knows without an index.
         """
-        view = self.client.view if ask_index else partial(Queries.view, self.client)
+        view = self.client.view if query_index else partial(Queries.view, self.client)
         try:
             await view(InstructionStatement, "instruction", identifier)
         except RequestFailed as error:

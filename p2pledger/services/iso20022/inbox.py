@@ -25,13 +25,13 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.errors import InvalidInput
 
 FOLDER: Final = "messages"
-MOST_BYTES: Final = 262_144
+MAX_BYTES: Final = 262_144
 """The maximum size of one message."""
-MOST_OPEN: Final = 10_000
+MAX_OPEN: Final = 10_000
 _FORMAT: Final = 1
 _CORRECTION: Final = "corrects a rejected instruction"
 _SENT: Final = "it was sent to the ledger and may have entered; a retry finds out"
-_MOST_REASON: Final = 2_000
+_MAX_REASON: Final = 2_000
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS messages (
     number INTEGER PRIMARY KEY, received_ms INTEGER NOT NULL, source TEXT NOT NULL, sender TEXT NOT NULL,
@@ -135,16 +135,16 @@ class Inbox:
 
         An oversized message is truncated to one byte above the limit, so that it is still recognised as too long.
         """
-        body = body[: MOST_BYTES + 1]
+        body = body[: MAX_BYTES + 1]
         digest = sha256(body).digest()
         self._run(
             "INSERT OR IGNORE INTO messages (received_ms, source, sender, account, digest, body) "
             "SELECT ?, ?, ?, ?, ?, ? WHERE (SELECT count(*) FROM messages WHERE status = 'open') < ?",
-            *(_now_ms(), source, sender, account, digest, body, MOST_OPEN),
+            *(_now_ms(), source, sender, account, digest, body, MAX_OPEN),
         )
         for message in self._select("digest = ? AND sender = ?", digest, sender):
             return message
-        why, hint = f"{MOST_OPEN:,} messages are open", "Retry or dismiss some: p2pledger message queue"
+        why, hint = f"{MAX_OPEN:,} messages are open", "Retry or dismiss some: p2pledger message queue"
         raise InvalidInput(f"{source} was not accepted", why=why, hint=hint, code="queue_full")
 
     def get(self, number: int) -> Message:
@@ -209,7 +209,7 @@ class Inbox:
         self._run(
             "UPDATE messages SET status = 'open', code = ?, reason = ?, attempts = attempts + 1, changed_ms = ?, "
             "tx_id = ?, account = iif(sender = '', ?, account), instruction = x'' WHERE number = ?",
-            *(code, reason[:_MOST_REASON], _now_ms(), tx_id, account, number),
+            *(code, reason[:_MAX_REASON], _now_ms(), tx_id, account, number),
         )
         return self.get(number)
 

@@ -19,7 +19,7 @@ from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, MAX_MESSAGES
 from p2pledger.services.iso20022.elements import INCOMING
 from p2pledger.services.iso20022.grammar import Group, descriptions, refusals
-from p2pledger.services.iso20022.inbox import MOST_BYTES
+from p2pledger.services.iso20022.inbox import MAX_BYTES
 from p2pledger.services.iso20022.schemas import (
     document_in,
     faults_of,
@@ -131,9 +131,9 @@ class Envelope:
     @classmethod
     def open(cls, body: bytes) -> Envelope:
         """Parse a file. Raises Rejected unless it is XML with exactly one supported Document."""
-        if len(body) > MOST_BYTES:
+        if len(body) > MAX_BYTES:
             bulk = f"a well-formed bulk file of at most {MAX_FILE_BYTES // 2**20} MiB and {MAX_MESSAGES:,} messages"
-            what = f"it has more than {MOST_BYTES:,} bytes and is not {bulk}; only its beginning is kept"
+            what = f"it has more than {MAX_BYTES:,} bytes and is not {bulk}; only its beginning is kept"
             raise Rejected(what, code="OTHR")
         try:
             root = parse_file(body)
@@ -287,8 +287,8 @@ def _accepted(document: Element) -> Element:
 
 def _require_valid(message: str, faults: Iterable[str]) -> None:
     if found := list(islice(faults, _MAX_FAULTS + 1)):
-        told = [fault.removeprefix("Document/SctiesSttlmTxInstr/") for fault in found[:_MAX_FAULTS]]
-        why = "; ".join(told) + ("; and more" if found[_MAX_FAULTS:] else "")
+        reported = [fault.removeprefix("Document/SctiesSttlmTxInstr/") for fault in found[:_MAX_FAULTS]]
+        why = "; ".join(reported) + ("; and more" if found[_MAX_FAULTS:] else "")
         raise Rejected(f"it does not conform to the schema of {message}", why=why, code="OTHR")
 
 

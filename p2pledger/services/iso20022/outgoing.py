@@ -65,11 +65,11 @@ def _reason(code: str, sentence: str) -> _Content:
     return {"Rsn": {"Cd/Cd": code, "AddtlRsnInf": sentence[:210]}}
 
 
-def references(told: InstructionStatement, to: Recipient) -> _Content:
+def references(response: InstructionStatement, to: Recipient) -> _Content:
     return {
-        "AcctOwnrTxId": to.tx_id or told.line.reference or _NO_REFERENCE,
-        "MktInfrstrctrTxId": told.line.id[:16].hex(),
-        "CtrPtyMktInfrstrctrTxId": told.pair[:16].hex(),
+        "AcctOwnrTxId": to.tx_id or response.line.reference or _NO_REFERENCE,
+        "MktInfrstrctrTxId": response.line.id[:16].hex(),
+        "CtrPtyMktInfrstrctrTxId": response.pair[:16].hex(),
     }
 
 
@@ -125,8 +125,8 @@ def status_advice(found: InstructionReasons, to: Recipient, *, is_overdue: bool 
 
     def because(status: str) -> _Content:
         # The schema has CYCL for fails only, and FUTU for pending instructions only.
-        told = {("Pdg", "CYCL"): "FUTU", ("Flng", "FUTU"): "CYCL"}.get((status, code), code)
-        return {status: _reason(told if told in _REASONS[status] else "OTHR", found.why) if code else _NO_REASON}
+        values = {("Pdg", "CYCL"): "FUTU", ("Flng", "FUTU"): "CYCL"}.get((status, code), code)
+        return {status: _reason(values if values in _REASONS[status] else "OTHR", found.why) if code else _NO_REASON}
 
     advice: _Content = {"TxId": {**references(found.told, to), "CmonId": line.reference}}
     if line.processing == "pending":
@@ -175,10 +175,10 @@ class _Trade:
     transaction_type: _Content
 
     @classmethod
-    def of(cls, told: InstructionStatement, to: Recipient) -> _Trade:
+    def of(cls, response: InstructionStatement, to: Recipient) -> _Trade:
         """Extract the trade. Raises InvalidInput for other instructions, or a recipient that is neither side."""
-        deliveries = [leg for leg in told.legs if is_security(leg.asset)]
-        payments = [leg for leg in told.legs if leg not in deliveries]
+        deliveries = [leg for leg in response.legs if is_security(leg.asset)]
+        payments = [leg for leg in response.legs if leg not in deliveries]
         if len(deliveries) != 1 or len(payments) > 1:
             why = (
                 f"it can confirm one delivery with at most one payment, but there are {len(deliveries)} deliveries and "
@@ -211,11 +211,13 @@ class _Trade:
         )
 
 
-def confirmation(told: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = "") -> bytes:
-    """Return a confirmation (sese.025) of the instruction ``told``.
+def confirmation(
+    response: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = ""
+) -> bytes:
+    """Return a confirmation (sese.025) of the instruction ``response``.
 
-    ``settled`` is the instruction whose legs moved: ``told`` itself, its match or its part. ``partial`` is PAIN for a
-    part, and PARC for the rest after parts. Raises InvalidInput ``not_settled``, or ``not_expressible`` unless the
+    ``settled`` is the instruction whose legs moved: ``response`` itself, its match or its part. ``partial`` is PAIN for
+    a part, and PARC for the rest after parts. Raises InvalidInput ``not_settled``, or ``not_expressible`` unless the
     instruction is one delivery with at most one payment.
     """
     if settled.line.settlement != "settled":
@@ -225,11 +227,11 @@ def confirmation(told: InstructionStatement, settled: InstructionStatement, to: 
     leg = trade.delivery
     final_ms = next(moment.time_ms for moment in settled.moments if moment.name == "final")
     content = {
-        "TxIdDtls": {**references(told, to), **trade.movement, "CmonId": told.line.reference},
+        "TxIdDtls": {**references(response, to), **trade.movement, "CmonId": response.line.reference},
         "AddtlParams/PrtlSttlm": partial,
         "TradDtls": {
-            "TradDt/Dt/Dt": day_text(told.trade_day),
-            "SttlmDt/Dt/Dt": day_text(told.line.settle_day),
+            "TradDt/Dt/Dt": day_text(response.trade_day),
+            "SttlmDt/Dt/Dt": day_text(response.line.settle_day),
             "FctvSttlmDt/Dt/DtTm": time_text(final_ms),
         },
         "FinInstrmId/ISIN": _instrument(leg.asset),

@@ -196,33 +196,33 @@ class _Block:
                 block.moves[_business(event)].append(event)
             elif isinstance(event, Changed) and event.what == "instruction" and event.identifier not in seen:
                 if event.after.startswith("settled") and not event.before.startswith("settled"):
-                    told = await answers.principal((await answers.client.instruction(event.identifier)).statement)
-                    if told.line.id in seen:  # The event was that of a linked side.
+                    response = await answers.principal((await answers.client.instruction(event.identifier)).statement)
+                    if response.line.id in seen:  # The event was that of a linked side.
                         continue
-                    seen.update((told.line.id, told.pair))
-                    for leg in told.legs:
-                        block.settled[_terms(leg)].append((event.transaction, told))
+                    seen.update((response.line.id, response.pair))
+                    for leg in response.legs:
+                        block.settled[_terms(leg)].append((event.transaction, response))
         return block
 
     async def posting(self, moved: Moved) -> _Content:
         to = Recipient(self.account, self.answers.names, self.answers.settings)
-        asset, told = asset_id(moved.asset), self._instruction_of(moved)
+        asset, reported = asset_id(moved.asset), self._instruction_of(moved)
         posting: _Content = {
             "AcctOwnrTxId": moved.own_reference[:35].strip() or "NONREF",
             "AcctSvcrTxId": f"{moved.height}-{moved.cursor.rpartition('-')[2]}",
         }
-        if told is None:
+        if reported is None:
             payments = list(self._payments_beside(moved))
             posting["TradId"] = _trade_of(moved) or None
         else:
-            own, to = await self.answers.own_side(told.line.id, "", self.account)
+            own, to = await self.answers.own_side(reported.line.id, "", self.account)
             if (whole := await self.wholes.of(self.account, own.told)) != own.told.line.id:
                 own, to = await self.answers.own_side(whole, "", self.account)
             posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
-            payments = list(self._payments_of(told, moved, to))
+            payments = list(self._payments_of(reported, moved, to))
         cause = moved.business_cause or moved.operation or moved.cause
         activity, kind = "SETT", "SctiesTxTp"
-        code = to.request.type_element if to.request else {"Cd": "TRAD" if told else _type_of(moved)}
+        code = to.request.type_element if to.request else {"Cd": "TRAD" if reported else _type_of(moved)}
         if event := _event_of(moved):
             activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": event}
         posting["TxDtls"] = {
@@ -232,9 +232,9 @@ class _Block:
             "Pmt": "APMT" if payments else "FREE",
             "PstngQty/Qty": _quantity(moved.asset, moved.amount, to),
             "PstngAmt": payments[0] if len(payments) == 1 else None,
-            "TradDt/Dt/Dt": told and day_text(told.trade_day),
+            "TradDt/Dt/Dt": reported and day_text(reported.trade_day),
             "FctvSttlmDt/DtTm": time_text(moved.time_ms),
-            "SttlmDt/Dt/Dt": told and day_text(told.line.settle_day),
+            "SttlmDt/Dt/Dt": reported and day_text(reported.line.settle_day),
             "DlvrgSttlmPties": side(bytes.fromhex(moved.source), asset, to) if moved.source else None,
             "RcvgSttlmPties": side(bytes.fromhex(moved.target), asset, to) if moved.target else None,
             "TxAddtlDtls": ": ".join(filter(None, (cause.replace("_", " "), escape_invisible(moved.cause_detail)))),
@@ -254,13 +254,13 @@ class _Block:
         candidates.remove(found)
         return found[1]
 
-    def _payments_of(self, told: InstructionStatement, moved: Moved, to: Recipient) -> Iterator[_Content | None]:
+    def _payments_of(self, response: InstructionStatement, moved: Moved, to: Recipient) -> Iterator[_Content | None]:
         """Yield the payment amounts of an instruction. An amount is None if it pays for several deliveries."""
-        payments = [leg for leg in told.legs if not is_security(leg.asset)]
+        payments = [leg for leg in response.legs if not is_security(leg.asset)]
         for leg in payments:
             goes_along = moved.source == leg.giver.hex() or moved.target == leg.taker.hex()
             pays = to.request.pays if to.request else (moved.change < 0) == goes_along
-            yield _amount(*_terms(leg)[2:], pays=pays) if len(told.legs) == len(payments) + 1 else None
+            yield _amount(*_terms(leg)[2:], pays=pays) if len(response.legs) == len(payments) + 1 else None
 
     def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
         """Yield the cash amounts that moved against a delivery in the same business event.

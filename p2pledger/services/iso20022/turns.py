@@ -16,7 +16,7 @@ from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.engine.rpc.arguments import require_valid_operations
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 Transact: TypeAlias = Callable[[Sequence[Operation], bytes, Sequence[Keypair]], Awaitable[Outcome]]
 _TIMEOUT_S: Final = 60.0

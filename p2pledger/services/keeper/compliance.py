@@ -131,7 +131,7 @@ def require_allowed(books: Books, block: BlockContext, payment: Payment) -> None
         require_no_program(books, receiver)
         permissions.require(books, block, signer, Transfer.code, asset=asset, amount=payment.amount)
         if holder_of(books, receiver) != holder_of(books, sender):
-            claims.judge(books, block, asset, holder_of(books, receiver))
+            claims.validate(books, block, asset, holder_of(books, receiver))
 
 
 def require_unheld(books: Books, block: BlockContext, asset: bytes, account: bytes, remaining: int) -> None:

@@ -58,7 +58,7 @@ from p2pledger.primitives.market.confidential import (
     pooled_asset,
 )
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.keeper.compliance import require_unheld
 from p2pledger.services.keeper.register import IN_NOTES, PASSED_ON, paid_by_hand
 from p2pledger.services.keeper.signing import Keeper
@@ -331,8 +331,10 @@ class Distributor:
             owed, unpaid, rest, hidden = self._divide(collection)
             to_enter, pool = self._amount_to_enter(collection, owed), keeper.register.all_pools.get(money)
             in_notes = {each for each in unpaid if collection.takes_notes(each) and self._has_open_pool(money)}
-        asked = self._asked.get(collection.id, ())
-        payable = [each for each in unpaid if each in in_notes or collection.is_public(each) or each.account in asked]
+        requested = self._asked.get(collection.id, ())
+        payable = [
+            each for each in unpaid if each in in_notes or collection.is_public(each) or each.account in requested
+        ]
         payable.sort(key=lambda each: group.derive(keeper.register.seeds[0], b"order", collection.id + b"".join(each)))
         wallet = Wallet(keeper.client, collection.payer, keeper.keypairs, keeper=keeper.account)
         if in_notes and to_enter:

@@ -18,7 +18,7 @@ from p2pledger.client.confidential.notes import SignedTicket
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.confidential import TransferNotes
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.keeper.signing import Keeper
 
 _POLL_S: Final = 1.0

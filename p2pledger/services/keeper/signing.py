@@ -60,7 +60,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.keeper import tickets
 from p2pledger.services.keeper.compliance import Payment, Rows, require_allowed, signer_of
 from p2pledger.services.keeper.register import Register, stored

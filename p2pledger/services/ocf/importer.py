@@ -36,7 +36,7 @@ from p2pledger.primitives.market.opening_holdings import salt_of
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.cap_table import CapTable
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market, PartialMarket
 from p2pledger.services.importing.run import exclusive

@@ -55,7 +55,7 @@ from p2pledger.primitives.responses.cross_ledger import CrossTrade, LedgerLinkLi
 from p2pledger.primitives.responses.governance import ProposalLine
 from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.schema.fields import Account, TimeMs
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description
@@ -384,18 +384,18 @@ class LinkedLedgers:
                     has_retired = (await fetch_retention_status(client)).until_ms > deadline_ms
             silent = "retired" if has_retired else "none"
             status = record.status if record else {0: silent, TradeVote.REFUSED: "refused"}.get(vote, "voted")
-            troubles = []
+            faults = []
             if record is not None and not record.finished_ms:
                 others = {line.ledger for line in record.ledgers}
                 links = (await links_of(client)).statement.lines
                 dead = [link for link in links if link.ledger in others and link.status != "live"]
-                troubles = [f"its link to {link.name} is {link.status}" for link in dead]
+                faults = [f"its link to {link.name} is {link.status}" for link in dead]
                 for link in links:
                     if link.ledger in others and link not in dead and (label := self._labels.get(link.ledger)):
                         if await predates_restart(client, link, self[label].client):
-                            troubles.append(f"its link predates the restart of {label}, and a vote must renew it")
-        trouble = "; ".join([*map(str, marks[-1:]), *troubles])
-        return PartStatus(on, status, record is not None and record.is_forced, trouble), record
+                            faults.append(f"its link predates the restart of {label}, and a vote must renew it")
+        fault = "; ".join([*map(str, marks[-1:]), *faults])
+        return PartStatus(on, status, record is not None and record.is_forced, fault), record
 
     async def _identifier(self, text: str) -> bytes:
         if is_full_id(text):

@@ -64,7 +64,7 @@ from p2pledger.primitives.market.cross_ledger import (
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.cross_ledger import AwaitedVote, LedgerLinkLine
 from p2pledger.primitives.responses.queries import ProofsAnswer
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.relay.views import awaited_from, hash_of, links_of, next_block_of_any, votes_on
 
 _log: Final = logging.getLogger("p2pledger.relay")
@@ -419,7 +419,7 @@ async def _certified_pages(source: _Sender, target: _Sender, keys: Sequence[byte
     answers: list[ProofsAnswer] = []
     failures: list[P2PLedgerError] = []
 
-    async def ask(page: Sequence[bytes]) -> None:
+    async def query(page: Sequence[bytes]) -> None:
         try:
             if answer := await _certified(source, target, page, height):
                 answers.append(answer)
@@ -428,7 +428,7 @@ async def _certified_pages(source: _Sender, target: _Sender, keys: Sequence[byte
 
     async with trio.open_nursery() as nursery:
         for first in range(0, len(keys) or 1, _MAX_PROOFS):
-            nursery.start_soon(ask, keys[first : first + _MAX_PROOFS])
+            nursery.start_soon(query, keys[first : first + _MAX_PROOFS])
     if failures:
         raise failures[0]
     return sorted(answers, key=lambda answer: answer.height)

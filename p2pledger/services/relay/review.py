@@ -38,8 +38,8 @@ async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[st
                 found.append(f"{on} has refused the trade")
                 continue
             for other in terms.parts:
-                if other is not part and (trouble := await checks.trouble(on, other.ledger, terms.deadline_ms)):
-                    found.append(trouble)
+                if other is not part and (fault := await checks.trouble(on, other.ledger, terms.deadline_ms)):
+                    found.append(fault)
             if part.calendar and not vote and not await _has_calendar(ledgers[on], part.calendar):
                 found.append(f"{on} has no calendar {escape_invisible(part.calendar)}")
     return found

@@ -157,14 +157,14 @@ def _evidence(period: Period, batches: list[Batch], receipts: Sequence[Receipt])
                 if first != vote and batch.key not in found:
                     compare(batch.key, its_batch.testimony(first), batch.testimony(vote))
 
-    said = [(each.key, each.testimony(SEAL if SEAL in each.statements else each.statements[0])) for each in batches]
+    stated = [(each.key, each.testimony(SEAL if SEAL in each.statements else each.statements[0])) for each in batches]
     shown = [(key, each) for receipt in receipts for key, each in receipt.commits]
-    said += [
+    stated += [
         (key, each) for key, each in shown if key in votes and each.head.period == period.id and each.is_signed_by(key)
     ]
     positions: dict[tuple[bytes, int], Testimony] = {}
     seals: dict[bytes, Testimony] = {}
-    for key, each in sorted(said, key=lambda pair: pair[1].head.sequence):
+    for key, each in sorted(stated, key=lambda pair: pair[1].head.sequence):
         compare(key, positions.setdefault((key, each.head.sequence), each), each)
         if each.statement == SEAL:
             seals.setdefault(key, each)

@@ -182,7 +182,9 @@ class Committee:
             for each in payments
             if tally.commits(each) < QUORUM
         }
-        refused = {payment: max(said, key=said.count, default=Refusal.NO_QUORUM) for payment, said in failed.items()}
+        refused = {
+            payment: max(stated, key=stated.count, default=Refusal.NO_QUORUM) for payment, stated in failed.items()
+        }
         return Settlement(period, [*votes, *commits], refused)
 
     async def _phase(
@@ -195,7 +197,7 @@ class Committee:
     ) -> list[Batch]:
         payloads, batches, is_over = {shard: encoded(each) for shard, each in requests.items()}, list[Batch](), False
 
-        async def ask(mintette: MintetteAddress) -> None:
+        async def query(mintette: MintetteAddress) -> None:
             reply = await self.ask(mintette, payloads[self.period.shard_by_key[mintette.key]])
             if is_over or reply is None or sum([each.weight for each in reply.batches]) > MAX_REPLY_WEIGHT:
                 return
@@ -206,8 +208,8 @@ class Committee:
                     tally.add(batch)
                     batches.append(batch)
 
-        asked = [each for shard in requests for each in self.period.members(shard) if not among or each in among]
-        await self._each(asked, ask, is_enough)
+        requested = [each for shard in requests for each in self.period.members(shard) if not among or each in among]
+        await self._each(requested, query, is_enough)
         is_over = True
         return batches
 
@@ -219,7 +221,7 @@ class Committee:
         period, owner, found = self.period, self._local.keypair.public_key, dict[bytes, ProvenNote]()
         answers, spent = [0] * len(period.roots), Counter[bytes]()
 
-        async def ask(mintette: MintetteAddress) -> None:
+        async def query(mintette: MintetteAddress) -> None:
             shard, seen = period.shard_by_key[mintette.key], set[bytes]()
             while reply := await self.ask(mintette, Request(Verb.NOTES, period.id, offset=len(seen))):
                 for each in reply.notes:
@@ -237,7 +239,7 @@ class Committee:
                     answers[shard] += reply.refusal is None
                     return
 
-        await self._each(period.mintettes, ask, lambda: min(answers) >= QUORUM)
+        await self._each(period.mintettes, query, lambda: min(answers) >= QUORUM)
         if min(answers) < QUORUM:
             what = f"fewer than {QUORUM} mintettes of shard {answers.index(min(answers))} serve period {period.number}"
             raise RscoinFailed(what, hint="Try again, or ask the bank to run 'money rscoin resume'", code="no_quorum")

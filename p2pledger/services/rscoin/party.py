@@ -26,7 +26,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.rscoin import RscoinScheme
 from p2pledger.primitives.schema import fields
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of, number_text
 from p2pledger.services.rscoin.protocol import Period
 

@@ -36,7 +36,7 @@ from p2pledger.primitives.market.rscoin import (
     shard_of,
 )
 from p2pledger.primitives.schema.field_types import Digest, PublicKey
-from p2pledger.primitives.schema.forms import reader_of, schema_of, values_of, within
+from p2pledger.primitives.schema.schemas import reader_of, schema_of, values_of, within
 
 MAX_INPUTS: Final = 16
 MAX_OUTPUTS: Final = 8
@@ -298,8 +298,10 @@ class Receipt:
         members, commit = {each.key for each in period.members(period.shard_of(payment.id))}, COMMIT + payment.id
         signers = {
             key
-            for key, said in self.commits
-            if key in members and (said.head.period, said.statement) == (period.id, commit) and said.is_signed_by(key)
+            for key, stated in self.commits
+            if key in members
+            and (stated.head.period, stated.statement) == (period.id, commit)
+            and stated.is_signed_by(key)
         }
         is_valid = self.period == period.id and len(signers) >= QUORUM and authorised(period.id, [payment])
         return payment if is_valid else None

@@ -16,7 +16,7 @@ import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
-from p2pledger.market.features.drafts.rules import MOST_OPEN
+from p2pledger.market.features.drafts.rules import MAX_OPEN
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.opening_holdings import salt_of
@@ -24,7 +24,7 @@ from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.keys import DraftLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.importing.run import exclusive
@@ -166,7 +166,7 @@ class _Run:
         if not missing:
             return _Job(at, (*outdated, operation), (sponsor, venue))
         self._posted[sponsor] = self._posted.get(sponsor, 0) + 1 - len(outdated)
-        if self._posted[sponsor] + sum(line.by == sponsor for line in self._drafts[sponsor]) > MOST_OPEN:
+        if self._posted[sponsor] + sum(line.by == sponsor for line in self._drafts[sponsor]) > MAX_OPEN:
             self._wait(at, [market.name(sponsor), operation.name])
             return None
         post = PostDraft(sponsor, salt, wanted, market.now_ms + DRAFT_DAYS * DAY_MS)

@@ -40,7 +40,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.directory import DirectoryLine
 from p2pledger.primitives.responses.trading import MAX_ACCOUNTS, BookLine
 from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, with_guard
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.importing.market import PartialMarket
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile

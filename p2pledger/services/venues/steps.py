@@ -6,7 +6,7 @@ from collections import Counter
 from enum import StrEnum
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.venues.file import Problem
 
 

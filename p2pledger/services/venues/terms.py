@@ -21,7 +21,7 @@ from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.schema.amendments import TermVersions, encode_terms, stated_fields
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _MAX_SHOWN: Final = 60
 
@@ -75,8 +75,8 @@ def book_change(books: Books, wanted: SetBook, line: BookLine | None, names: Nam
         change = "list again" if line.phase == "delisted" else _differences(old, wanted, names)
     if change:
         book_of_terms(books, wanted, present, has_orders=has_orders)
-        instruments.judge(books, wanted.security)
-        instruments.judge(books, wanted.money)
+        instruments.validate(books, wanted.security)
+        instruments.validate(books, wanted.money)
     return wanted, change
 
 

@@ -39,7 +39,7 @@ from p2pledger.services.web.resources import Resource, parameters_of
 from p2pledger.services.web.services import Errand, File
 from p2pledger.services.web.tokens import Token
 
-_PATIENCE_S: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 """The time that a request may wait in the queue, in addition to its time limit."""
 _MAX_WAITING: Final = 64
 _ADMITTED_S: Final = 1.0
@@ -66,16 +66,18 @@ class Answers:
         given = parameters_of(request)
         at = given.pop("at", "")
 
-        def answer(look: ReadContext) -> bytes:
-            if at and (at == str(look.height) or look.height < look.past.index.height):
+        def answer(context: ReadContext) -> bytes:
+            if at and (at == str(context.height) or context.height < context.past.index.height):
                 request.state.stale = None  # The past does not get out of date.
-            return _written(resource, resource.respond(look, **resource.values(look, given)), look, given, request)
+            return _written(
+                resource, resource.respond(context, **resource.values(context, given)), context, given, request
+            )
 
         register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
         # The status names the network and the node, which one has to know to make a token.
         reader = _Reader(self, resource, request, token, at, register, is_for_all=resource.name == "status")
         await reader.apply_consistency(given)
-        body = await reader.look(answer)
+        body = await reader.read_state(answer)
         tag = f'"{sha256(body).hexdigest()[:32]}"'
         # Browsers ask each time: the past does not change, but the right to read it may.
         headers = {"ETag": tag, "Cache-Control": "private, no-cache", "Vary": "Authorization"}
@@ -96,13 +98,13 @@ class Answers:
             return _written(resource, answer, at, given, request)
 
         if resource.needs_names or required_height:
-            values = await reader.look(lambda look: resource.values(look, given))
+            values = await reader.read_state(lambda context: resource.values(context, given))
         else:
             if self.shelf.members_only:
                 await self._admit(reader, token)
             values = resource.values(None, given)
         errand = Errand(
-            self.desk, self._tray, body, reader.look, has_token=bool(token), write=write, reach=reader.reach
+            self.desk, self._tray, body, reader.read_state, has_token=bool(token), write=write, reach=reader.reach
         )
         errand.required_height, errand.guest = required_height, reader.guest
         answer = await resource.respond(errand, **values)
@@ -110,7 +112,7 @@ class Answers:
         if isinstance(answer, File):
             headers["Content-Disposition"] = f'attachment; filename="{answer.name}"'
             return Response(answer.data, 200, headers, "application/octet-stream")
-        written = errand.written or await reader.look(lambda look: write(answer, look))
+        written = errand.written or await reader.read_state(lambda context: write(answer, context))
         return Response(written, 200, headers, "application/json")
 
     async def _admit(self, reader: _Reader, token: Token | None) -> None:
@@ -124,9 +126,9 @@ class Answers:
             return
         checked = self._checks.setdefault(token, trio.Event())
         try:
-            await reader.look_now(lambda look: None, shows_data=False)
+            await reader.read_now(lambda context: None, shows_data=False)
         except InvalidInput:
-            await reader.look(lambda look: None)
+            await reader.read_state(lambda context: None)
         finally:
             if not checked.is_set():
                 self._checks.pop(token).set()
@@ -161,7 +163,7 @@ class _Reader:
         self._needs_freshness_check = True
 
     async def apply_consistency(self, given: dict[str, str]) -> int:
-        """Take ``consistency`` and ``min_height`` from the parameters. Return the height below which ``look`` fails."""
+        """Take ``consistency`` and ``min_height`` from the parameters. Return the height below which reads fail."""
         consistency, min_height = given.pop("consistency", None), given.pop("min_height", None)
         if consistency not in (None, "linearizable"):
             hint = "Give linearizable, or omit the parameter"
@@ -177,11 +179,11 @@ class _Reader:
         return self._required_height
 
     def reach(self, height: int) -> None:
-        """Make the next ``look`` wait for this height."""
+        """Make the next ``context`` wait for this height."""
         self._min_height = max(self._min_height, height)
 
-    async def look(self, do: Callable[[ReadContext], Any]) -> Any:
-        """Like ``look_now``, but first wait for the blocks that the request must see, or else mark
+    async def read_state(self, do: Callable[[ReadContext], Any]) -> Any:
+        """Like ``read_now``, but first wait for the blocks that the request must see, or else mark
         the response stale.
         """
         answers, request = self._answers, self._request
@@ -193,7 +195,7 @@ class _Reader:
         height, self._min_height = self._min_height, 0
         height = max(self._required_height, height if _mark_of(request) is None else 0)
         try:
-            return await self.look_now(do, height)
+            return await self.read_now(do, height)
         except _IndexBehind as behind:
             reached = await answers.live.reach(height, *behind.args)
         except P2PLedgerError as error:
@@ -203,14 +205,14 @@ class _Reader:
         if reached < height:
             request.state.stale = Staleness(answers.shelf.config.name, "index_behind", max(0, reached))
         try:
-            return await self.look_now(do, self._required_height)
+            return await self.read_now(do, self._required_height)
         except _IndexBehind as behind:
             what, why = f"block {self._required_height:,} has not arrived", f"the index is at height {behind.args[0]:,}"
             # A client's height may not exist at all, so its absence is not the server's failure.
             code = STALE if behind.args[0] < self._confirmed_height else "height_not_reached"
             raise Problematic(what, why=why, hint="Try again, or ask another node", code=code) from None
 
-    async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0, *, shows_data: bool = True) -> Any:
+    async def read_now(self, do: Callable[[ReadContext], Any], min_height: int = 0, *, shows_data: bool = True) -> Any:
         """Call a function with a read context, in a thread and within the time limit."""
         shelf, guests = self._answers.shelf, self._answers.guests
         limiter = guests.workers if guests.party_of(self._token) else self._answers.limiter
@@ -223,15 +225,15 @@ class _Reader:
                 if (newest := past.index.height) < min_height:
                     raise _IndexBehind(newest)
                 height = height_of(past, self._at, self._register) if self._at else newest
-                look = shelf.look(past, height, self._token, is_for_all=self._is_for_all, limit=limit)
-                self.guest = guest_party(look.scope)
-                guests.note(look.scope.key, self.guest)
-                require_route(look.scope, self._resource)
-                return do(look)
+                context = shelf.context_for(past, height, self._token, is_for_all=self._is_for_all, limit=limit)
+                self.guest = guest_party(context.scope)
+                guests.note(context.scope.key, self.guest)
+                require_route(context.scope, self._resource)
+                return do(context)
 
         if limiter.statistics().tasks_waiting >= _MAX_WAITING:
             raise Problematic("too many requests are queued", hint="Ask again in a second", code="busy")
-        with trio.move_on_after(ANSWER_S + _PATIENCE_S):
+        with trio.move_on_after(ANSWER_S + _TIMEOUT_S):
             return await trio.to_thread.run_sync(work, limiter=limiter, abandon_on_cancel=True)
         raise TooLong("the request exceeds its time limit", hint="Ask for less, or try again later")
 
@@ -263,19 +265,19 @@ def _written(
     resource: Resource, answer: Any, at: ReadContext | FinalBlock, given: Mapping[str, str], request: Request
 ) -> bytes:
     """Return a response as JSON, with its schema and the state that it describes."""
-    told = json_of(answer, at if isinstance(at, ReadContext) else NO_NAMES)
-    if "next" in told and resource.is_paged:
-        told["next"] = _next(resource, answer, given, at.height, quote(request.scope["path"], "/@%"))
+    reported = json_of(answer, at if isinstance(at, ReadContext) else NO_NAMES)
+    if "next" in reported and resource.is_paged:
+        reported["next"] = _next(resource, answer, given, at.height, quote(request.scope["path"], "/@%"))
     place = {"height": at.height, "block": at.block_id.hex(), "time": moment(at.time_ms)}
     if (mark := _mark_of(request)) is not None:
-        told["stale"] = asdict(mark)
-    return json.dumps({"schema": resource.schema, "at": place, **told}, ensure_ascii=False).encode()
+        reported["stale"] = asdict(mark)
+    return json.dumps({"schema": resource.schema, "at": place, **reported}, ensure_ascii=False).encode()
 
 
 def _next(resource: Resource, answer: Any, given: Mapping[str, str], height: int, path: str) -> str | None:
     """Return the URL of the next page at the same height; None on the last page."""
     if not answer.next:
         return None
-    asked = {name: text for name, text in given.items() if f"{{{name}}}" not in resource.path}
+    requested = {name: text for name, text in given.items() if f"{{{name}}}" not in resource.path}
     at = {} if resource.is_errand else {"at": height}
-    return f"{path}?{urlencode({**asked, 'after': to_json_value(answer.next), **at})}"
+    return f"{path}?{urlencode({**requested, 'after': to_json_value(answer.next), **at})}"

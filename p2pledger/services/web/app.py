@@ -140,8 +140,8 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     async def health(request: Request) -> Response:
         """Report the node's health. It needs no token, so it names no validator and no block."""
         is_healthy, state = await desk.health()
-        told = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
-        return JSONResponse(told, 200 if is_healthy else 503, {"Cache-Control": "no-store"})
+        values = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
+        return JSONResponse(values, 200 if is_healthy else 503, {"Cache-Control": "no-store"})
 
     async def declared(request: Request) -> Response:
         return Response(declared_script(), media_type="text/javascript")

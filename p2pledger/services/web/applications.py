@@ -24,7 +24,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import ApplicationInfo, CallValue, QueryValue
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Digest
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.services.web import chain, drafts
 from p2pledger.services.web.read_context import ReadContext
@@ -62,44 +62,44 @@ class DecodedEvents:
     last_event: int
 
 
-def application(look: ReadContext) -> ApplicationInfo:
+def application(context: ReadContext) -> ApplicationInfo:
     """The network's application, with its versions and methods."""
-    info: ApplicationInfo = look.view("application")
+    info: ApplicationInfo = context.view("application")
     return info
 
 
 def application_query(
-    look: ReadContext,
+    context: ReadContext,
     method: Annotated[str, within(1, 64)],
     arguments: Annotated[str, within(0, MAX_VALUE_BYTES)] = "",
 ) -> ApplicationValue:
     """The value of one of the application's queries. ``arguments`` is a JSON object."""
     given = _parse_object(arguments.encode() or b"{}", 'Write arguments={"seat": "A1"}')
-    answer: QueryValue = look.view("application_query", method, _encode(look, "query", method, given))
+    answer: QueryValue = context.view("application_query", method, _encode(context, "query", method, given))
     if answer.code:
         reason = Reason(answer.code)
         raise InvalidInput("the application has refused the query", why=answer.rule, code=reason.title)
     return ApplicationValue(value_to_json(decode_result(answer.value)))
 
 
-def application_result(look: ReadContext, id: Digest) -> ApplicationValue:
+def application_result(context: ReadContext, id: Digest) -> ApplicationValue:
     """The value that a successful call has returned."""
-    outcome = chain.transaction(look, id)
+    outcome = chain.transaction(context, id)
     if outcome.code != Reason.OK.title:
         raise InvalidInput("the transaction was refused", why=outcome.rule or outcome.reason, code=outcome.code)
     height = outcome.block.height
-    found: CallValue = look.at(height).view("application_result", height, id, 0)
+    found: CallValue = context.at(height).view("application_result", height, id, 0)
     return ApplicationValue(value_to_json(decode_result(found.value)))
 
 
 def application_events(
-    look: ReadContext,
+    context: ReadContext,
     start: Annotated[int, within(0, 2**63 - 1)] = 0,
     limit: Annotated[int, within(1, 500)] = 100,
 ) -> DecodedEvents:
     """The application's events from the number ``start`` on; by default the newest."""
-    after = start - 1 if start else max(0, last_event(look.read.books) - limit)
-    page, name_of = look.view("application_events", after), _account_names(look)
+    after = start - 1 if start else max(0, last_event(context.read.books) - limit)
+    page, name_of = context.view("application_events", after), _account_names(context)
     lines = []
     for each in events_of(page, after)[:limit]:
         place = each.number, each.height, each.time_ms, each.transaction
@@ -120,8 +120,8 @@ async def application_call(errand: Errand) -> drafts.DraftAnswer:
     require_key(once)
     if len(once) > 1_024 or not once.isprintable():
         raise InvalidInput("once must be a text of at most 1,024 printable characters", code="malformed")
-    payments = await errand.look(lambda look: payments_of(pay, look.names.decimals))
-    data = await errand.look(lambda look: _encode(look, "transaction", method, given))
+    payments = await errand.read_state(lambda context: payments_of(pay, context.names.decimals))
+    data = await errand.read_state(lambda context: _encode(context, "transaction", method, given))
     fields = {"by": by, "method": method, "arguments": data.hex(), "payments": payments}
     errand.body = json.dumps({"operations": [{"operation": "call_application", "fields": fields}]}).encode()
     return await drafts.add_draft(errand, once)
@@ -136,18 +136,18 @@ def _parse_object(data: bytes, hint: str) -> dict[str, Any]:
     raise InvalidInput("this is not a JSON object", hint=hint, code="malformed")
 
 
-def _encode(look: ReadContext, kind: str, method: str, given: object) -> bytes:
-    line = find_method(application(look).methods, kind, method)
+def _encode(context: ReadContext, kind: str, method: str, given: object) -> bytes:
+    line = find_method(application(context).methods, kind, method)
     try:
         arguments = arguments_from_json(line, given)
     except ValueError as error:
         why = ascii(str(error))[1:-1][:200]
         raise InvalidInput(f"the arguments do not fit {signature_of(line)}", why=why, code="bad_call") from None
-    return encode_arguments(line, arguments, lambda name: look.value(f.Account("account"), name))
+    return encode_arguments(line, arguments, lambda name: context.value(f.Account("account"), name))
 
 
-def _account_names(look: ReadContext) -> Callable[[bytes], str]:
-    return lambda account: look.called(account) or account.hex()
+def _account_names(context: ReadContext) -> Callable[[bytes], str]:
+    return lambda account: context.called(account) or account.hex()
 
 
 _TAG: Final = "Application"

@@ -26,7 +26,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.schema.field_types import Account, Reference
-from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.primitives.schema.schemas import OPTIONAL
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 
@@ -57,78 +57,78 @@ class DescribedDrafts:
     next: bytes
 
 
-def approvals(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> ApprovalList:
+def approvals(context: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> ApprovalList:
     """The open approval requests that the reader may see, or those of a party."""
-    if (accounts := _accounts(look, who)) is None:
-        rows = look.read.books.rows(ApprovalRow, after=ApprovalRow.key(after))
-        lines: Iterator[ApprovalLine] = (request_line(look.read, row) for _, row in rows)
+    if (accounts := _accounts(context, who)) is None:
+        rows = context.read.books.rows(ApprovalRow, after=ApprovalRow.key(after))
+        lines: Iterator[ApprovalLine] = (request_line(context.read, row) for _, row in rows)
     else:
-        lines = iter(sorted(requests_of(look.read, accounts), key=lambda line: line.id))
+        lines = iter(sorted(requests_of(context.read, accounts), key=lambda line: line.id))
     lines = (line for line in lines if line.status in OPEN_STATUSES)
-    return ApprovalList(look.read.block.time_ms, *page_of(lines, lambda line: line.id, after, limit))
+    return ApprovalList(context.read.block.time_ms, *page_of(lines, lambda line: line.id, after, limit))
 
 
-def approval(look: ReadContext, approval: Reference) -> ApprovalDetail:
+def approval(context: ReadContext, approval: Reference) -> ApprovalDetail:
     """One approval request, with its steps in words and their totals."""
-    page: ApprovalSteps = look.view("approval", approval, b"")
+    page: ApprovalSteps = context.view("approval", approval, b"")
     steps = page.lines
     while page.next:
-        page = look.view("approval", approval, page.next)
+        page = context.view("approval", approval, page.next)
         steps += page.lines
-    words = _describer(look, steps)
-    names = _names(look, words)
+    words = _describer(context, steps)
+    names = _names(context, words)
     return ApprovalDetail(page.request, steps, words.texts(names), words.counts(), words.totals(names))
 
 
-def posted_drafts(look: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> DescribedDrafts:
+def posted_drafts(context: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> DescribedDrafts:
     """The open drafts on the ledger that the reader may see, or those that a party has posted or is asked to sign."""
-    books, accounts = look.read.books, _accounts(look, who)
+    books, accounts = context.read.books, _accounts(context, who)
     everything = ((key[1:33], row) for key, row in books.rows(DraftRow, after=DraftRow.key(after)))
     sources = [everything] if accounts is None else [drafts_of(books, each, after) for each in accounts]
     found = merge(*((x for x, row in rows if with_other_routes(books, row).operations) for rows in sources))
-    lines, cursor = page_of((look.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
+    lines, cursor = page_of((context.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
     steps = tuple([ApprovalStepLine(number, "pending", "", line.operations) for number, line in enumerate(lines)])
-    words = _describer(look, steps)
-    return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(look, words)))), cursor)
+    words = _describer(context, steps)
+    return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(context, words)))), cursor)
 
 
-def find_repeated_deal(decision: DecideApproval, look: ReadContext) -> str:
+def find_repeated_deal(decision: DecideApproval, context: ReadContext) -> str:
     """Return the warning if a request would sign a deal that its firm may have booked since, or "".
 
     It reads as the submitter, who must learn nothing about the requests of others.
     """
-    for _, draft in signatures_to_check(look.view("approval", decision.approval, b"").lines):
-        for batch in encode_deals(operations_of(look.view("posted_draft", draft))):
-            for warning in look.view("booking_warnings", decision.by, batch).lines:
+    for _, draft in signatures_to_check(context.view("approval", decision.approval, b"").lines):
+        for batch in encode_deals(operations_of(context.view("posted_draft", draft))):
+            for warning in context.view("booking_warnings", decision.by, batch).lines:
                 if warning.sentence:
                     return str(warning.sentence)
     return ""
 
 
-def _describer(look: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:
+def _describer(context: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:
     describer = StepDescriber(steps)
     for each in describer.referenced("draft"):
         with suppress(InvalidInput):
-            describer.drafts[each] = operations_of(look.view("posted_draft", each))
+            describer.drafts[each] = operations_of(context.view("posted_draft", each))
     for each in describer.referenced("instruction"):
         with suppress(InvalidInput):
-            describer.instructions[each] = look.view("instruction_terms", each)
+            describer.instructions[each] = context.view("instruction_terms", each)
     for each in describer.assets():
-        if (asset := look.read.books.asset(each)) and asset.kind is not AssetKind.MONEY:
+        if (asset := context.read.books.asset(each)) and asset.kind is not AssetKind.MONEY:
             describer.securities[each] = asset.name
     return describer
 
 
-def _names(look: ReadContext, describer: StepDescriber) -> Names:
+def _names(context: ReadContext, describer: StepDescriber) -> Names:
     batches = referenced_records(operations := describer.pending_operations())
-    records = {line.id: line.summary for each in batches for line in look.view("record_summaries", each).lines}
-    labels = look.labels(identifiers_in([operations, describer.instructions]))
-    return replace(look.names, records=records, labels=labels)
+    records = {line.id: line.summary for each in batches for line in context.view("record_summaries", each).lines}
+    labels = context.labels(identifiers_in([operations, describer.instructions]))
+    return replace(context.names, records=records, labels=labels)
 
 
-def _accounts(look: ReadContext, who: bytes) -> list[bytes] | None:
+def _accounts(context: ReadContext, who: bytes) -> list[bytes] | None:
     """Return the accounts whose business is listed, or None for all."""
-    accounts, has_all = (look.read.accounts_for("the drafts of", who), True) if who else look.own_accounts()
+    accounts, has_all = (context.read.accounts_for("the drafts of", who), True) if who else context.own_accounts()
     if not has_all:
         raise InvalidInput("there are too many accounts to find your clients", hint="Name a party", code="bad_field")
     return None if accounts is None else list(accounts)

@@ -45,7 +45,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.web.instructions import IN_TIME, QUEUED
 from p2pledger.services.web.network import validators
@@ -121,32 +121,32 @@ _Own: TypeAlias = set[bytes] | None
 _Items: TypeAlias = Iterator[AttentionItem]
 
 
-def _defaults(look: ReadContext, own: _Own) -> _Items:
-    for _, row in look.read.books.rows(DefaultRow):
-        is_recent = not row.ended.time_ms or look.time_ms - row.ended.time_ms < _RECENT_MS
-        if is_recent and look.visible("losses_page", row.market, row.account, b"") is not None:
+def _defaults(context: ReadContext, own: _Own) -> _Items:
+    for _, row in context.read.books.rows(DefaultRow):
+        is_recent = not row.ended.time_ms or context.time_ms - row.ended.time_ms < _RECENT_MS
+        if is_recent and context.visible("losses_page", row.market, row.account, b"") is not None:
             yield AttentionItem("market", row.market, row.market, row.account, since_ms=row.declared.time_ms)
 
 
-def _losses(look: ReadContext, own: _Own) -> _Items:
-    books = look.read.books
+def _losses(context: ReadContext, own: _Own) -> _Items:
+    books = context.read.books
     for _, market in books.rows(MarketRow):
         for member, _ in groupby(key[17:49] for key, _ in books.rows(Debt, Debt.prefix(market.id))):
-            found = look.visible("losses", market.name, member)
+            found = context.visible("losses", market.name, member)
             if found is not None and (loss := sum(line.loss for line in found.lines)):
                 yield AttentionItem(
                     "market", market.name, market.name, member, b"", market.money, loss, found.declared_ms
                 )
 
 
-def _quarantines(look: ReadContext, own: _Own) -> _Items:
-    for line in look.view("money_supply").lines:
+def _quarantines(context: ReadContext, own: _Own) -> _Items:
+    for line in context.view("money_supply").lines:
         if line.is_quarantined:
-            yield _instrument(line.asset, look.asset(line.asset).issuer)
+            yield _instrument(line.asset, context.asset(line.asset).issuer)
 
 
-def _breaks(look: ReadContext, own: _Own) -> _Items:
-    for line in look.view("breaks", b"", False).lines:
+def _breaks(context: ReadContext, own: _Own) -> _Items:
+    for line in context.view("breaks", b"", False).lines:
         name, difference = asset_text(line.asset), abs(line.held - line.stated)
         yield AttentionItem("instrument", name, name, asset=line.asset, amount=difference)
 
@@ -155,39 +155,39 @@ def _instrument(asset: bytes, party: bytes, money: bytes = b"", amount: int = 0,
     return AttentionItem("instrument", asset_text(asset), asset_text(asset), party, b"", money, amount, since_ms)
 
 
-def _unfunded_actions(look: ReadContext, own: _Own) -> _Items:
-    for _, row in unpaid_actions(look.read):
-        if row.status is ActionStatus.RECORDED and row.missing and row.pay_ms <= look.time_ms:
+def _unfunded_actions(context: ReadContext, own: _Own) -> _Items:
+    for _, row in unpaid_actions(context.read):
+        if row.status is ActionStatus.RECORDED and row.missing and row.pay_ms <= context.time_ms:
             yield _instrument(row.terms.asset, row.terms.by, row.terms.money, row.missing, row.pay_ms)
 
 
-def _obligations(look: ReadContext, own: _Own) -> _Items:
-    books = look.read.books
+def _obligations(context: ReadContext, own: _Own) -> _Items:
+    books = context.read.books
     rows: Iterable[Obligation] = (row for _, row in books.rows(Obligation))
     if own is not None:
         claims = (row for _, _, row in owed_to(books, own) if row.debtor not in own)
         rows = chain((row for _, _, row in owed_by(books, own)), claims)
     for row in rows:
         if not is_retained(books, row):
-            desk = row.debtor if look.scope.may_read(row.debtor) else row.creditor
+            desk = row.debtor if context.scope.may_read(row.debtor) else row.creditor
             yield AttentionItem("party", desk.hex(), "", row.debtor, row.creditor, row.asset, row.amount, row.since_ms)
 
 
-def _penalties(look: ReadContext, own: _Own) -> _Items:
-    for key, row in look.read.indexed(UNPAID_PENALTIES, own):
+def _penalties(context: ReadContext, own: _Own) -> _Items:
+    for key, row in context.read.indexed(UNPAID_PENALTIES, own):
         yield AttentionItem(
             "instruction", key[1:33].hex(), "", row.debtor, row.creditor, row.money, row.amount - row.paid
         )
 
 
-def _troubled_instructions(look: ReadContext, own: _Own, *, is_failing: bool) -> _Items:
+def _troubled_instructions(context: ReadContext, own: _Own, *, is_failing: bool) -> _Items:
     """Yield the failing instructions if ``is_failing``, and otherwise the unmatched and blocked ones.
 
     Unmatched and failed instructions are recognised by the kind of their scheduled task, and are read first. The many
     instructions that await their first settlement attempt come next, because some may be on hold. These are decoded
     only if their bytes match ``_HINDRANCES``.
     """
-    read = look.read
+    read = context.read
     tasks: Iterable[tuple[int, bytes]] = ((key[8], key[9:]) for key in read.task_keys())
     if own is not None:
         tasks = ((each.kind, each.reference) for each in queued_instructions(read, own)) if own else ()
@@ -218,17 +218,17 @@ def _troubled_instructions(look: ReadContext, own: _Own, *, is_failing: bool) ->
             yield AttentionItem("instruction", identifier.hex(), row.reference, *sides, deadline_ms=deadline_ms)
 
 
-def _recoveries(look: ReadContext, own: _Own) -> _Items:
+def _recoveries(context: ReadContext, own: _Own) -> _Items:
     """Yield pending changes of keys or guardians, so that an owner can cancel one before its time lock ends."""
-    recoveries = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(PENDING_RECOVERIES, own))
-    changes = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(GUARDIANS_CHANGES, own))
+    recoveries = ((key[1:33], row.effective_ms) for key, row in context.read.indexed(PENDING_RECOVERIES, own))
+    changes = ((key[1:33], row.effective_ms) for key, row in context.read.indexed(GUARDIANS_CHANGES, own))
     for account, effective_ms in chain(recoveries, changes):
         desk = min(own) if own and account not in own else account
         yield AttentionItem("party", desk.hex(), "", account, deadline_ms=effective_ms)
 
 
-def _margin_calls(look: ReadContext, own: _Own) -> _Items:
-    read, may_read = look.read, look.scope.may_read_any
+def _margin_calls(context: ReadContext, own: _Own) -> _Items:
+    read, may_read = context.read, context.scope.may_read_any
     for _, row in read.indexed(WAITING_AGREEMENTS, own):
         terms = row.terms
         if row.called and may_read((terms.by, terms.other)):
@@ -240,66 +240,66 @@ def _margin_calls(look: ReadContext, own: _Own) -> _Items:
             sides = call.payer, contract.other(call.payer)
             yield AttentionItem("contract", key[1:33].hex(), "", *sides, call.asset, call.total)
     for _, market in read.books.rows(MarketRow):
-        prices = Prices(read.books, market, look.time_ms, read.block.rules_version)
+        prices = Prices(read.books, market, context.time_ms, read.block.rules_version)
         for key, member in read.books.rows(Member, Member.prefix(market.id)):
             account = key[17:49]
             if member.cap and may_read((account,)) and (missing := member.cap - prices.cover_value(account)) > 0:
                 yield AttentionItem("market", market.name, market.name, account, b"", market.money, missing)
 
 
-def _late_repos(look: ReadContext, own: _Own) -> _Items:
-    for _, row in look.read.indexed(LATE_REPOS, own):
+def _late_repos(context: ReadContext, own: _Own) -> _Items:
+    for _, row in context.read.indexed(LATE_REPOS, own):
         sides = (row.buyer, row.seller) if row.delay.short == (row.buyer,) else (row.seller, row.buyer)
         yield AttentionItem("repo", row.id.hex(), "", *sides, deadline_ms=row.delay.deadline_ms)
-    for _, debt in look.read.indexed(REPO_DEBTS, own):
+    for _, debt in context.read.indexed(REPO_DEBTS, own):
         if debt.delay.why:
             owed = debt.payer, debt.payee, debt.money, debt.total
             yield AttentionItem("repo", debt.agreement.hex(), "", *owed, deadline_ms=debt.delay.deadline_ms)
 
 
-def _late_contracts(look: ReadContext, own: _Own) -> _Items:
-    for key, row in look.read.indexed(OPEN_CONTRACTS, own):
-        if row.status is not ContractStatus.RUNNING and look.scope.may_read_any((row.terms.by, row.terms.other)):
+def _late_contracts(context: ReadContext, own: _Own) -> _Items:
+    for key, row in context.read.indexed(OPEN_CONTRACTS, own):
+        if row.status is not ContractStatus.RUNNING and context.scope.may_read_any((row.terms.by, row.terms.other)):
             owed = [(each.payer, row.other(each.payer), each.asset, each.total) for each in row.owed]
             yield AttentionItem(
                 "contract", key[1:33].hex(), "", *(owed or [(row.terms.by, row.terms.other, b"", 0)])[0]
             )
 
 
-def _waiting_bonds(look: ReadContext, own: _Own) -> _Items:
-    for key, row in look.read.indexed(WAITING_BONDS, own):
+def _waiting_bonds(context: ReadContext, own: _Own) -> _Items:
+    for key, row in context.read.indexed(WAITING_BONDS, own):
         yield _instrument(key[1:17], row.terms.by)
 
 
-def _queued_payments(look: ReadContext, own: _Own) -> _Items:
-    for _, row in look.read.indexed(WAITING_PAYMENTS, own):
+def _queued_payments(context: ReadContext, own: _Own) -> _Items:
+    for _, row in context.read.indexed(WAITING_PAYMENTS, own):
         sides = row.payer, row.payee
-        if look.scope.may_read_any(sides, row.source_asset):
-            desk = row.payer if look.scope.may_read(row.payer) else min(own or sides)
+        if context.scope.may_read_any(sides, row.source_asset):
+            desk = row.payer if context.scope.may_read(row.payer) else min(own or sides)
             yield AttentionItem(
                 "party", desk.hex(), "", *sides, row.source_asset, row.amount, row.entry_ms, row.expires_ms
             )
 
 
-def _parked_tasks(look: ReadContext, own: _Own) -> _Items:
-    for key, row in look.read.books.rows(Parked):
-        parties = [each for each in row.parties if look.scope.may_read(each)]
+def _parked_tasks(context: ReadContext, own: _Own) -> _Items:
+    for key, row in context.read.books.rows(Parked):
+        parties = [each for each in row.parties if context.scope.may_read(each)]
         if own is None or parties:
             party, title = parties[0] if parties else b"", DueItem.of(key[1 : 1 + Table.DUE.key_width]).kind.name
             yield AttentionItem("party", party.hex(), title.lower().replace("_", " "), party, since_ms=row.time_ms)
 
 
-def _halted_books(look: ReadContext, own: _Own) -> _Items:
-    for key, row in look.read.books.rows(BookRow):
+def _halted_books(context: ReadContext, own: _Own) -> _Items:
+    for key, row in context.read.books.rows(BookRow):
         if row.is_halted and row.phase is not BookPhase.DELISTED:
             title = f"{row.symbol}: {row.halt_reason}" if row.halt_reason else row.symbol
             yield AttentionItem("book", key[1:33].hex(), title, row.venue, asset=row.security)
 
 
-def _orders(look: ReadContext, own: _Own) -> _Items:
+def _orders(context: ReadContext, own: _Own) -> _Items:
     after = b""
     while True:
-        page = look.view("order_records", after)
+        page = context.view("order_records", after)
         for record in page.lines:
             line = record.line
             if not record.ended_ms:
@@ -309,17 +309,17 @@ def _orders(look: ReadContext, own: _Own) -> _Items:
             return
 
 
-def _proposals(look: ReadContext, own: _Own) -> _Items:
-    for key, _ in look.read.books.rows(PendingRow):
-        if (row := look.read.books.row(ProposalRow, ProposalRow.key(key[33:41]))) is not None:
+def _proposals(context: ReadContext, own: _Own) -> _Items:
+    for key, _ in context.read.books.rows(PendingRow):
+        if (row := context.read.books.row(ProposalRow, ProposalRow.key(key[33:41]))) is not None:
             line = row.line
             yield AttentionItem(
                 "proposal", str(line.number), line.title, deadline_ms=line.unlocked_ms or line.deadline_ms
             )
 
 
-def _byzantine_validators(look: ReadContext, own: _Own) -> _Items:
-    found = validators(look)
+def _byzantine_validators(context: ReadContext, own: _Own) -> _Items:
+    found = validators(context)
     current = [each for each in found.sets if each.epoch <= found.epoch][-1:]
     return (
         AttentionItem("validator", seat.name, seat.name) for each in current for seat in each.seats if seat.is_guilty
@@ -350,18 +350,18 @@ KINDS: Final[Mapping[str, tuple[str, Callable[[ReadContext, _Own], _Items]]]] = 
 }
 
 
-def attention(look: ReadContext, kind: Annotated[str, within(0, 32)] = "", limit: Limit = 3) -> Attention:
+def attention(context: ReadContext, kind: Annotated[str, within(0, 32)] = "", limit: Limit = 3) -> Attention:
     """Everything that needs attention, or one ``kind``: the count and the first ``limit`` items of each kind."""
     if kind and kind not in KINDS:
         raise InvalidInput(f"there is no kind {kind!r}", hint=f"The kinds are {', '.join(KINDS)}", code="bad_field")
-    (own, has_all_accounts), groups = look.own_accounts(), []
+    (own, has_all_accounts), groups = context.own_accounts(), []
     budgets = {name: MAX_INSTRUCTION_ROWS if name.endswith("_instruction") else MAX_ROWS for name in KINDS}
     for name in [kind] if kind else sorted(KINDS, key=budgets.__getitem__):
         severity, find = KINDS[name]
         items: list[AttentionItem] = []
         is_complete = False
         with suppress(TooLong):
-            for item in find(look.limited(budgets[name]), own):
+            for item in find(context.limited(budgets[name]), own):
                 items.append(item)
             is_complete = has_all_accounts
         if items or not is_complete:

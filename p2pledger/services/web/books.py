@@ -28,7 +28,7 @@ from p2pledger.primitives.responses.history import Position
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth, BookList, TradingOrderLine, TradingOrders
 from p2pledger.primitives.responses.views import Settled
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
-from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, within
 from p2pledger.services.web.chain import BlockName, height_named
 from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Limit, Offset, Resource, page_of, read
@@ -62,14 +62,14 @@ class Fills:
     next: int
 
 
-def _book_named(look: ReadContext, text: str) -> bytes:
+def _book_named(context: ReadContext, text: str) -> bytes:
     """Return the identifier of a book, given as itself, as SYMBOL@VENUE, or by a symbol that only one venue has."""
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
     symbol, _, name = text.partition("@")
-    venue = look.names.find_account(name) if name else b""
+    venue = context.names.find_account(name) if name else b""
     is_possible = venue is not None and 0 < len(symbol.encode()) <= MAX_SYMBOL_BYTES
-    lines = look.view("books", venue, b"", symbol, b"").lines if is_possible else ()
+    lines = context.view("books", venue, b"", symbol, b"").lines if is_possible else ()
     if not lines:
         raise InvalidInput(f"there is no book {text[:80]!r}", hint="Write SYMBOL@VENUE", code="unknown_book")
     if lines[1:]:
@@ -79,31 +79,31 @@ def _book_named(look: ReadContext, text: str) -> bytes:
 
 
 def books(
-    look: ReadContext,
+    context: ReadContext,
     venue: Annotated[Account, OPTIONAL] = b"",
     security: Annotated[AssetName, OPTIONAL] = b"",
     after: Cursor = b"",
 ) -> BookList:
     """The order books, with their terms, phases and best prices."""
-    found: BookList = look.view("books", venue, security, "", after)
+    found: BookList = context.view("books", venue, security, "", after)
     return found
 
 
-def book(look: ReadContext, book: BookName, levels: Annotated[int, within(0, MAX_LEVELS)] = 10) -> BookDepth:
+def book(context: ReadContext, book: BookName, levels: Annotated[int, within(0, MAX_LEVELS)] = 10) -> BookDepth:
     """One order book, by SYMBOL@VENUE or its identifier, with its depth and the indicative price of its auction."""
-    found: BookDepth = look.view("book", _book_named(look, book), levels)
+    found: BookDepth = context.view("book", _book_named(context, book), levels)
     return found
 
 
-def book_trades(look: ReadContext, book: BookName, after: Cursor = b"", limit: Limit = 100) -> BookTrades:
+def book_trades(context: ReadContext, book: BookName, after: Cursor = b"", limit: Limit = 100) -> BookTrades:
     """The anonymous trades of a book, the newest first."""
     with refusals():
-        fields = Fields((_book_named(look, book), limit, after), what="trades", count=3)
-        return tape.book_trades(look.past.index, look.read, fields)
+        fields = Fields((_book_named(context, book), limit, after), what="trades", count=3)
+        return tape.book_trades(context.past.index, context.read, fields)
 
 
 def book_bars(
-    look: ReadContext,
+    context: ReadContext,
     book: BookName,
     interval_s: Annotated[int, within(0, MAX_INTERVAL_S)] = 0,
     after: Cursor = b"",
@@ -111,24 +111,24 @@ def book_bars(
 ) -> BookBars:
     """The open, high, low, close and volume of a book, the newest first. The default interval fits one page."""
     with refusals():
-        fields = Fields((_book_named(look, book), interval_s, limit, after), what="bars", count=4)
-        return tape.book_bars(look.past.index, look.read, fields)
+        fields = Fields((_book_named(context, book), interval_s, limit, after), what="bars", count=4)
+        return tape.book_bars(context.past.index, context.read, fields)
 
 
-def trading_orders(look: ReadContext, who: Account, after: Cursor = b"") -> TradingOrders:
+def trading_orders(context: ReadContext, who: Account, after: Cursor = b"") -> TradingOrders:
     """The open trading orders of a party or an account."""
-    found: TradingOrders = look.view("trading_orders", who, b"", after)
+    found: TradingOrders = context.view("trading_orders", who, b"", after)
     return found
 
 
-def trading_order(look: ReadContext, order: Digest) -> TradingOrderLine:
+def trading_order(context: ReadContext, order: Digest) -> TradingOrderLine:
     """One trading order, also after it has left the state."""
-    found: TradingOrderLine = look.view("trading_order", order)
+    found: TradingOrderLine = context.view("trading_order", order)
     return found
 
 
 def _execution(
-    look: ReadContext,
+    context: ReadContext,
     height: int,
     time_ms: int,
     transaction: bytes | None,
@@ -139,54 +139,54 @@ def _execution(
     return to_execution(
         entry,
         of,
-        (height, time_ms, transaction, cursor, look.height - height),
-        lambda account: look.called(account) or account.hex(),
-        lambda asset: (asset_text(asset), look.decimals(asset)),
+        (height, time_ms, transaction, cursor, context.height - height),
+        lambda account: context.called(account) or account.hex(),
+        lambda asset: (asset_text(asset), context.decimals(asset)),
     )
 
 
 def executions(
-    look: ReadContext, who: Account, after: Annotated[str, within(0, 64)] = "", limit: Limit = 100
+    context: ReadContext, who: Account, after: Annotated[str, within(0, 64)] = "", limit: Limit = 100
 ) -> Executions:
     """The executions of an account's trading orders, and for a venue of all orders in its books."""
-    look.require("the executions of", who)
-    position = parse_cursor(after) if after else Position(look.past.index.base + 1)
+    context.require("the executions of", who)
+    position = parse_cursor(after) if after else Position(context.past.index.base + 1)
     lines = []
-    for block in stream_page(look.past.index, account_stream(who), position, limit + 1).blocks:
+    for block in stream_page(context.past.index, account_stream(who), position, limit + 1).blocks:
         ids, named = dict(block.ids), f"{block.height}-{block.block[:8].hex()}"
-        for place, *values in block.entries if block.height <= look.height else ():
+        for place, *values in block.entries if block.height <= context.height else ():
             entry, label = entry_of(values[:-LABEL_FIELD_COUNT]), BookLabel(*values[-LABEL_FIELD_COUNT:])
             common = block.height, block.time_ms, ids.get(entry.transaction), f"{named}-{place}"
-            lines.append(_execution(look, *common, entry, label))
+            lines.append(_execution(context, *common, entry, label))
     return Executions(tuple(lines[:limit]), lines[limit - 1].cursor if len(lines) > limit else "")
 
 
 def transaction_executions(
-    look: ReadContext, id: Digest, after: Offset = 0, limit: Limit = 100
+    context: ReadContext, id: Digest, after: Offset = 0, limit: Limit = 100
 ) -> TransactionExecutions:
     """The readable executions that a transaction caused. There are none for an unknown or refused one."""
-    index = look.past.index
+    index = context.past.index
     [outcome] = index.outcomes([id])
-    if outcome is None or outcome.height > look.height:
+    if outcome is None or outcome.height > context.height:
         return TransactionExecutions((), 0)
     ids = index.receipts(outcome.height)[0]
     found = tuple(
         (entry, label)
         for entry, label in executions_at(index, outcome.height)
         if ids[32 * entry.transaction - 32 : 32 * entry.transaction] == id
-        and may_read_execution(look.scope, entry, label)
+        and may_read_execution(context.scope, entry, label)
     )
     page, further = page_of(found, after, limit)
-    line = partial(_execution, look, outcome.height, outcome.time_ms, id, str(outcome.height))
+    line = partial(_execution, context, outcome.height, outcome.time_ms, id, str(outcome.height))
     return TransactionExecutions(tuple(line(*each) for each in page), further)
 
 
-def block_fills(look: ReadContext, block: BlockName, after: Offset = 0) -> Fills:
+def block_fills(context: ReadContext, block: BlockName, after: Offset = 0) -> Fills:
     """The legs of a block's order-book trades that the reader may see.
 
     A line's id is the book's, and its name is the trade's id.
     """
-    found = settled_fills(look.past.index, look.read, height_named(look, block), after)
+    found = settled_fills(context.past.index, context.read, height_named(context, block), after)
     return Fills(found, end if (end := after + len(found.lines)) < found.count else 0)
 
 

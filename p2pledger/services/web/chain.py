@@ -27,7 +27,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_messa
 from p2pledger.primitives.responses.applications import Rejection, rejection_of
 from p2pledger.primitives.responses.idempotency import KeyUses
 from p2pledger.primitives.schema.field_types import Account, Digest
-from p2pledger.primitives.schema.forms import Operation, operation_name, within
+from p2pledger.primitives.schema.schemas import Operation, operation_name, within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 from p2pledger.services.web.votes import Step, VoteLine, steps_of, votes_of
@@ -129,22 +129,22 @@ class TransactionAnswer:
     rejection: Rejection | None = None
 
 
-def block_line(look: ReadContext, height: int) -> BlockLine:
+def block_line(context: ReadContext, height: int) -> BlockLine:
     """Return the summary of one block, for a list of blocks."""
-    look.past.require_state(max(0, height - 1))
-    header = look.block(height).header
-    ids, codes, _ = look.past.index.receipts(height)
-    refused = len(ids) // 32 - array("H", codes)[::2].count(0) if look.scope.reads_all else None
-    proposer = look.validator(header.proposer)
+    context.past.require_state(max(0, height - 1))
+    header = context.block(height).header
+    ids, codes, _ = context.past.index.receipts(height)
+    refused = len(ids) // 32 - array("H", codes)[::2].count(0) if context.scope.reads_all else None
+    proposer = context.validator(header.proposer)
     return BlockLine(height, header.id, header.time_ms, proposer, header.epoch, header.view, len(ids) // 32, refused)
 
 
-def blocks(look: ReadContext, after: Height = "", limit: Limit = 50) -> Blocks:
+def blocks(context: ReadContext, after: Height = "", limit: Limit = 50) -> Blocks:
     """Final blocks, the newest first."""
-    newest = min(_number(after) - 1, look.height) if after else look.height
+    newest = min(_number(after) - 1, context.height) if after else context.height
     # A page ends with the oldest block that is kept. The next one then says from which height on one can ask.
-    below = -1 if (first := look.past.first_height) == 1 else min(first, newest) - 1
-    lines = tuple([block_line(look, height) for height in range(newest, max(below, newest - limit), -1)])
+    below = -1 if (first := context.past.first_height) == 1 else min(first, newest) - 1
+    lines = tuple([block_line(context, height) for height in range(newest, max(below, newest - limit), -1)])
     return Blocks(lines, str(lines[-1].height) if lines and lines[-1].height else "")
 
 
@@ -154,24 +154,24 @@ def _number(text: str) -> int:
     return int(text)
 
 
-def height_named(look: ReadContext, named: str) -> int:
+def height_named(context: ReadContext, named: str) -> int:
     """Return the height of a block that is given by height or identifier."""
     if re.fullmatch("[0-9a-fA-F]{64}", named):
-        height = look.past.finals.height_of(bytes.fromhex(named))
-        if height is None and bytes.fromhex(named) == look.past.genesis.block.id:
+        height = context.past.finals.height_of(bytes.fromhex(named))
+        if height is None and bytes.fromhex(named) == context.past.genesis.block.id:
             height = 0
     else:
         height = _number(named)
-    if height is None or height > look.height:
-        hint = f"The newest height that can be read is {look.height}"
+    if height is None or height > context.height:
+        hint = f"The newest height that can be read is {context.height}"
         raise InvalidInput(f"there is no final block {named}", hint=hint, code="unknown_block")
     return height
 
 
-def block(look: ReadContext, block: BlockName) -> BlockAnswer:
+def block(context: ReadContext, block: BlockName) -> BlockAnswer:
     """One final block, by its height or identifier."""
-    height = height_named(look, block)
-    line, found = block_line(look, height), look.block(height)
+    height = height_named(context, block)
+    line, found = block_line(context, height), context.block(height)
     header = found.header
     return BlockAnswer(
         line,
@@ -181,36 +181,36 @@ def block(look: ReadContext, block: BlockName) -> BlockAnswer:
         header.parent_state_root,
         header.parent_receipts_root,
         header.protocol_version,
-        steps_of(look, header),
-        votes_of(look, header),
+        steps_of(context, header),
+        votes_of(context, header),
     )
 
 
-def transactions(look: ReadContext, block: BlockName, after: Height = "", limit: Limit = 100) -> Transactions:
+def transactions(context: ReadContext, block: BlockName, after: Height = "", limit: Limit = 100) -> Transactions:
     """The transactions of a block, with their operations and outcomes."""
-    height, first = height_named(look, block), _number(after) + 1 if after else 0
+    height, first = height_named(context, block), _number(after) + 1 if after else 0
     lines: list[TransactionLine] = []
-    _, codes, rules = look.past.index.receipts(height)
-    for index, _, data in _signed(look, height, first):
-        if not concerns(look.scope, data):
+    _, codes, rules = context.past.index.receipts(height)
+    for index, _, data in _signed(context, height, first):
+        if not concerns(context.scope, data):
             continue
         if len(lines) == limit:
-            return Transactions(block_line(look, height), tuple(lines), str(lines[-1].index))
-        lines.append(_line(look, codes, rules, index, data))
-    return Transactions(block_line(look, height), tuple(lines), "")
+            return Transactions(block_line(context, height), tuple(lines), str(lines[-1].index))
+        lines.append(_line(context, codes, rules, index, data))
+    return Transactions(block_line(context, height), tuple(lines), "")
 
 
-def _signed(look: ReadContext, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
+def _signed(context: ReadContext, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
     """Yield (number, batch number, signed bytes) of a block's transactions from ``first`` on."""
-    index, genesis = 0, look.past.genesis
-    for batch, digest in enumerate(look.block(height).digests):
-        columns = core.scan_batch(look.past.finals.batch(digest), genesis.network_id, limits_of(genesis.parameters))
+    index, genesis = 0, context.past.genesis
+    for batch, digest in enumerate(context.block(height).digests):
+        columns = core.scan_batch(context.past.finals.batch(digest), genesis.network_id, limits_of(genesis.parameters))
         for at in range(max(0, first - index), columns.count):
             yield index + at, batch, columns.transaction(at)
         index += columns.count
 
 
-def _line(look: ReadContext, codes: bytes, rules: Mapping[int, str], index: int, data: bytes) -> TransactionLine:
+def _line(context: ReadContext, codes: bytes, rules: Mapping[int, str], index: int, data: bytes) -> TransactionLine:
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     code, operation = (int.from_bytes(codes[4 * index + at : 4 * index + at + 2], "big") for at in (0, 2))
     body = signed.transaction
@@ -223,7 +223,7 @@ def _line(look: ReadContext, codes: bytes, rules: Mapping[int, str], index: int,
         rules.get(index, ""),
         body.fee_payer,
         tuple(signed.signers),
-        operation_lines(body.operations, look.names),
+        operation_lines(body.operations, context.names),
     )
 
 
@@ -242,35 +242,35 @@ def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[Oper
     return tuple(lines)
 
 
-def once(look: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyUses:
+def once(context: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyUses:
     """The recent successes of a fee payer with an idempotency key. No line means unknown, never unpaid."""
-    at_ms = look.time_ms
-    if look.height >= look.past.index.height:  # The last block of an idle network can be weeks old.
-        at_ms = time.time_ns() // 1_000_000 + clocks_ahead_ms(look.directory)
-    found: KeyUses = look.view("live_key_uses", at_ms, account, key_digest(key), b"", b"", b"")
+    at_ms = context.time_ms
+    if context.height >= context.past.index.height:  # The last block of an idle network can be weeks old.
+        at_ms = time.time_ns() // 1_000_000 + clocks_ahead_ms(context.directory)
+    found: KeyUses = context.view("live_key_uses", at_ms, account, key_digest(key), b"", b"", b"")
     return found
 
 
-def transaction(look: ReadContext, id: Digest) -> TransactionAnswer:
+def transaction(context: ReadContext, id: Digest) -> TransactionAnswer:
     """The outcome of a transaction, and the time of each step."""
-    [outcome] = look.past.index.outcomes([id])
-    if outcome is None or outcome.height > look.height:
+    [outcome] = context.past.index.outcomes([id])
+    if outcome is None or outcome.height > context.height:
         hint = "It may still be pending. It cannot be included after the height until which it is valid"
-        if look.past.index.base:
-            hint += f". This node knows transactions from height {look.past.index.base + 1} on"
+        if context.past.index.base:
+            hint += f". This node knows transactions from height {context.past.index.base + 1} on"
         raise InvalidInput(f"no final block has a transaction {id.hex()}", hint=hint, code="unknown_transaction")
-    ids, codes, rules = look.past.index.receipts(outcome.height)
+    ids, codes, rules = context.past.index.receipts(outcome.height)
     index = next(at for at in range(len(ids) // 32) if ids[32 * at : 32 * at + 32] == id)
-    _, batch, data = next(_signed(look, outcome.height, index))
-    told = _line(look, codes, rules, index, data) if concerns(look.scope, data) else None
-    steps = steps_of(look, look.block(outcome.height).header, batch)
-    signed_for = () if told is None else _signed_for(look.at(outcome.height - 1), data)
+    _, batch, data = next(_signed(context, outcome.height, index))
+    reported = _line(context, codes, rules, index, data) if concerns(context.scope, data) else None
+    steps = steps_of(context, context.block(outcome.height).header, batch)
+    signed_for = () if reported is None else _signed_for(context.at(outcome.height - 1), data)
     words = Reason(outcome.code).title, reason_message(outcome.code), outcome.rule
     rejection = rejection_of(Reason(outcome.code).title, outcome.rule)
-    return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps, signed_for, rejection)
+    return TransactionAnswer(id, *words, block_line(context, outcome.height), reported, steps, signed_for, rejection)
 
 
-def _signed_for(look: ReadContext, data: bytes) -> tuple[bytes, ...]:
+def _signed_for(context: ReadContext, data: bytes) -> tuple[bytes, ...]:
     """Return the accounts that a transaction needs as signers and that have a key among its signatures.
 
     Accounts that the reader may not see are left out.
@@ -278,10 +278,10 @@ def _signed_for(look: ReadContext, data: bytes) -> tuple[bytes, ...]:
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     accounts = [signed.transaction.fee_payer]
     with suppress(InvalidInput):  # It has more operations than the view takes.
-        accounts += look.view(
+        accounts += context.view(
             "signers", tuple([encode(each.values()) for each in signed.transaction.operations])
         ).accounts
-    rows = {account: look.read.books.account(account) for account in accounts if look.scope.may_read(account)}
+    rows = {account: context.read.books.account(account) for account in accounts if context.scope.may_read(account)}
     keys = set(signed.signers)
     return tuple([account for account, row in rows.items() if row and any(key in keys for key, _ in row.policy.keys)])
 

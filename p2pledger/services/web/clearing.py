@@ -30,14 +30,14 @@ class Markets:
     lines: tuple[MarketLine, ...]
 
 
-def markets(look: ReadContext) -> Markets:
+def markets(context: ReadContext) -> Markets:
     """The markets that have netting terms."""
     defaults: dict[str, list[bytes]] = defaultdict(list)
-    for _, default in look.read.books.rows(DefaultRow):
+    for _, default in context.read.books.rows(DefaultRow):
         with suppress(NotEntitled):
-            losses(look.read, Fields((default.market, default.account), what="losses", count=2))
+            losses(context.read, Fields((default.market, default.account), what="losses", count=2))
             defaults[default.market].append(default.account)
-    rows = sorted((row for _, row in look.read.books.rows(MarketRow)), key=lambda row: row.name)
+    rows = sorted((row for _, row in context.read.books.rows(MarketRow)), key=lambda row: row.name)
     return Markets(
         tuple(MarketLine(row.name, row.mode.name.lower(), row.cycle - 1, tuple(defaults[row.name])) for row in rows)
     )

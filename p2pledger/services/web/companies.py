@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.cap_table import CapTable, Grants, JournalLi
 from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
 from p2pledger.primitives.schema.field_types import Account, AssetName, Day
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.ocf.replay import replayed
 from p2pledger.services.web.read_context import ReadContext, TooLong
@@ -57,78 +57,78 @@ class CompanyHistory:
 class _Viewer:
     """Adapts a read context to the client's interface. It leaves half of the time limit for processing answers."""
 
-    look: ReadContext
+    context: ReadContext
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        if self.look.is_late:
+        if self.context.is_late:
             raise TooLong("the request exceeds its time limit", hint="Use the commands under 'p2pledger captable'")
         try:
-            return Viewed(self.look.height, b"", self.look.view(name, *arguments))
+            return Viewed(self.context.height, b"", self.context.view(name, *arguments))
         except InvalidInput as error:
             raise RequestFailed(error.what, code=error.code) from None
 
 
-def _asked(look: ReadContext, ask: Callable[[ViewSource], Awaitable[_T]]) -> _T:
+def _asked(context: ReadContext, query: Callable[[ViewSource], Awaitable[_T]]) -> _T:
     """Run a function of the library in this worker thread."""
-    return trio.run(ask, _Viewer(look))
+    return trio.run(query, _Viewer(context))
 
 
-def _on_day(look: ReadContext, company: bytes, day: int, kind: type[_T], name: str, *arguments: Value) -> _T:
+def _on_day(context: ReadContext, company: bytes, day: int, kind: type[_T], name: str, *arguments: Value) -> _T:
     """Return a view of a company as it is, or from its journal as it was at the end of an earlier day."""
-    if 0 < day < look.time_ms // DAY_MS:
-        return _asked(look, lambda source: replayed(source, company, day)).respond(kind, name, company, *arguments)
-    found: _T = look.view(name, company, *arguments)
+    if 0 < day < context.time_ms // DAY_MS:
+        return _asked(context, lambda source: replayed(source, company, day)).respond(kind, name, company, *arguments)
+    found: _T = context.view(name, company, *arguments)
     return found
 
 
-def cap_table(look: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> CapTable:
+def cap_table(context: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> CapTable:
     """A cap table, now or at the end of an earlier UTC day. The latter needs the right to read the whole journal."""
-    return _on_day(look, company, day, CapTable, "cap_table", after)
+    return _on_day(context, company, day, CapTable, "cap_table", after)
 
 
-def grants(look: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> Grants:
+def grants(context: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> Grants:
     """The option grants that are open, now or at the end of another UTC day, with what has vested by then."""
-    return _on_day(look, company, day, Grants, "option_grants", day, after)
+    return _on_day(context, company, day, Grants, "option_grants", day, after)
 
 
-def records(look: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> Records:
+def records(context: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> Records:
     """The open SAFEs, notes, warrants and vesting shares, now or at the end of another UTC day."""
-    return _on_day(look, company, day, Records, "cap_table_records", day, after)
+    return _on_day(context, company, day, Records, "cap_table_records", day, after)
 
 
-def vesting(look: ReadContext, company: Account, label: Label) -> Vesting:
+def vesting(context: ReadContext, company: Account, label: Label) -> Vesting:
     """An option grant with its instalments."""
-    found: Vesting = look.view("grant_vesting", company, label, 0)
+    found: Vesting = context.view("grant_vesting", company, label, 0)
     return found
 
 
-def certificate_chain(look: ReadContext, company: Account, label: Label) -> Chain:
+def certificate_chain(context: ReadContext, company: Account, label: Label) -> Chain:
     """A share certificate with all its predecessors and successors."""
-    return _asked(look, lambda source: fetch_certificate_chain(source, company, label)).statement
+    return _asked(context, lambda source: fetch_certificate_chain(source, company, label)).statement
 
 
-def company_history(look: ReadContext, company: Account, after: Offset = 0) -> CompanyHistory:
+def company_history(context: ReadContext, company: Account, after: Offset = 0) -> CompanyHistory:
     """The changes of a cap table, the newest first."""
-    head: JournalPage | None = look.visible("cap_table_journal", company, 2**63)
+    head: JournalPage | None = context.visible("cap_table_journal", company, 2**63)
     if head is None:
         return CompanyHistory(False, (), 0)
     last = min(after - 1, head.entries) if after else head.entries
     first, lines = max(1, last - _HISTORY_PAGE + 1), list[JournalLine]()
-    while first + len(lines) <= last and (page := look.view("cap_table_journal", company, first + len(lines)).lines):
+    while first + len(lines) <= last and (page := context.view("cap_table_journal", company, first + len(lines)).lines):
         lines += page
     return CompanyHistory(True, tuple(line for line in reversed(lines) if line.number <= last), first * (first > 1))
 
 
-def share_terms(look: ReadContext, asset: AssetName) -> ShareTerms:
+def share_terms(context: ReadContext, asset: AssetName) -> ShareTerms:
     """The company whose cap table has this asset, its transfer restrictions, and its open sales."""
-    issuer, books = look.asset(asset).issuer, look.read.books
+    issuer, books = context.asset(asset).issuer, context.read.books
     company = issuer if class_of(books, asset) else b""
     if restriction_of(books, asset) is None:
         return ShareTerms(company, None, ())
-    terms: Restrictions = look.view("restrictions", asset)
+    terms: Restrictions = context.view("restrictions", asset)
     sales: dict[bytes, SaleLine] = {}
-    for party in (terms.company, *(() if look.scope.reads_all else look.scope.parties())):
-        if look.read.books.account(party) and (found := look.visible("sales", party, b"")):
+    for party in (terms.company, *(() if context.scope.reads_all else context.scope.parties())):
+        if context.read.books.account(party) and (found := context.visible("sales", party, b"")):
             page: Sales = found
             sales |= {line.sale: line for line in page.lines if line.asset == asset}
     return ShareTerms(company, terms, tuple(sales.values()))

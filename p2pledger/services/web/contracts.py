@@ -10,7 +10,7 @@ from p2pledger.market.contracts.observed import Observed
 from p2pledger.market.contracts.running import Event
 from p2pledger.market.contracts.sheets import amount_text, sheet_of
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.contracts.words import CHOICES, EVENTS, Said
+from p2pledger.market.contracts.words import CHOICES, EVENTS, Label
 from p2pledger.market.features.contracts import reports
 from p2pledger.oversight.reports.trail.contracts import Observation
 from p2pledger.oversight.reports.trail.indexed import is_indexed
@@ -24,7 +24,7 @@ from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin
 from p2pledger.primitives.responses.contract_texts import ContractTexts
 from p2pledger.primitives.responses.views import ContractLine, Contracts
 from p2pledger.primitives.schema.field_types import Account, Reference
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Limit, Offset, Resource, read
 
@@ -76,14 +76,16 @@ class ContractAnswer:
     text_hashes: tuple[str, ...] = ()
 
 
-def _words(said: Said) -> Words:
-    return Words(said.english, said.chinese)
+def _words(stated: Label) -> Words:
+    return Words(stated.english, stated.chinese)
 
 
-def contract(look: ReadContext, contract: Reference, assume: Annotated[str, within(0, 1_000)] = "") -> ContractAnswer:
+def contract(
+    context: ReadContext, contract: Reference, assume: Annotated[str, within(0, 1_000)] = ""
+) -> ContractAnswer:
     """One contract with its term sheet and projected payments. ``assume`` supplies unknown values, separated by commas,
     such as SHIBOR-3M=0.018."""
-    found: Contracts = look.view("contract_with_progress", contract)
+    found: Contracts = context.view("contract_with_progress", contract)
     [line] = found.lines
     terms = Terms.decode(line.terms)
     sheet = [
@@ -94,15 +96,15 @@ def contract(look: ReadContext, contract: Reference, assume: Annotated[str, with
     flows: list[Event] = []
     unknown = ""
     try:
-        flows = projected(look, line, terms, assumed)
+        flows = projected(context, line, terms, assumed)
     except InvalidInput as error:
         unknown = str(error)
-    told = tuple([_flow(event) for event in flows if event.payoff])
-    texts: ContractTexts = look.view("contract_texts", contract)
+    reported = tuple([_flow(event) for event in flows if event.payoff])
+    texts: ContractTexts = context.view("contract_texts", contract)
     signed = [decode_operation(each) for each in (texts.agreement, texts.margin) if each]
     hashes = tuple([x.text_hash.hex() for x in signed if isinstance(x, AgreeContract | AgreeMargin) and x.text_hash])
     type_ = _words(CHOICES["contractType", terms.contractType])
-    return ContractAnswer(line, type_, tuple(sheet), told, unknown, hashes)
+    return ContractAnswer(line, type_, tuple(sheet), reported, unknown, hashes)
 
 
 def _assumed(text: str) -> Observed:
@@ -120,10 +122,10 @@ def _assumed(text: str) -> Observed:
     return Observed().assuming(values)
 
 
-def projected(look: ReadContext, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
+def projected(context: ReadContext, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
     """Return the remaining events of a contract, from the side of ``by``."""
     return reports.projected(
-        look.read.books, terms, line.state, line.exercised, line.rules_version, assumed, line.progress
+        context.read.books, terms, line.state, line.exercised, line.rules_version, assumed, line.progress
     )
 
 
@@ -136,9 +138,9 @@ def _rounded(payoff: str) -> str:
     return amount_text(number_of(payoff)).replace(",", "")
 
 
-def contracts(look: ReadContext, who: Account) -> Contracts:
+def contracts(context: ReadContext, who: Account) -> Contracts:
     """The open contracts of a party, by their next event."""
-    found: Contracts = look.whole(Contracts, "contracts_page", who)
+    found: Contracts = context.whole(Contracts, "contracts_page", who)
     return found
 
 
@@ -170,16 +172,16 @@ class ContractTrail:
     next: int
 
 
-def contract_trail(look: ReadContext, contract: Reference, after: Offset = 0, limit: Limit = 50) -> ContractTrail:
+def contract_trail(context: ReadContext, contract: Reference, after: Offset = 0, limit: Limit = 50) -> ContractTrail:
     """The audit trail of a contract after a height, the oldest block first."""
-    look.view("contract", contract)  # It refuses a reader who is not entitled.
-    subject = find_subject(look.read, contract.hex(), "contract", look.past)
-    if not is_indexed(look.past, subject, after):
+    context.view("contract", contract)  # It refuses a reader who is not entitled.
+    subject = find_subject(context.read, contract.hex(), "contract", context.past)
+    if not is_indexed(context.past, subject, after):
         hint = "Use p2pledger audit trail, which executes the blocks again"
         raise TooLong("the index does not cover the whole life of this contract", hint=hint)
     lines: list[TrailLine] = []
-    for step in trail(look.past, look.read, subject, after):
-        if len(lines) == limit or (lines and look.is_late):
+    for step in trail(context.past, context.read, subject, after):
+        if len(lines) == limit or (lines and context.is_late):
             return ContractTrail(tuple(lines), lines[-1].height)
         sent = tuple([TrailTransaction(each.transaction, each.operations, each.refusal) for each in step.actions])
         events = tuple(

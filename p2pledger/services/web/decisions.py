@@ -55,25 +55,25 @@ class OpenDecisions:
     next: int
 
 
-def decisions(look: ReadContext, who: Account, after: Offset = 0) -> OpenDecisions:
+def decisions(context: ReadContext, who: Account, after: Offset = 0) -> OpenDecisions:
     """A party's open elections, votes, withdrawals, sales and expiring options, the most urgent first."""
     tasks, following = page_of(
-        tuple(each for each in look.view("tasks", who).lines if each.what in _KINDS), after, _PAGE
+        tuple(each for each in context.view("tasks", who).lines if each.what in _KINDS), after, _PAGE
     )
-    return OpenDecisions(look.time_ms, tuple(_decision(look, who, each) for each in tasks), following)
+    return OpenDecisions(context.time_ms, tuple(_decision(context, who, each) for each in tasks), following)
 
 
-def _word(look: ReadContext, account: bytes) -> str:
+def _word(context: ReadContext, account: bytes) -> str:
     """Return an account's name if commands read it as that account and no shell interprets it; else its identifier."""
-    name = look.called(account)
-    is_plain = re.fullmatch(r"[A-Za-z][A-Za-z0-9_.-]*", name) and look.names.accounts.get(name) == account
+    name = context.called(account)
+    is_plain = re.fullmatch(r"[A-Za-z][A-Za-z0-9_.-]*", name) and context.names.accounts.get(name) == account
     return name if is_plain else account.hex()
 
 
-def _decision(look: ReadContext, party: bytes, task: TaskLine) -> OpenDecision:
+def _decision(context: ReadContext, party: bytes, task: TaskLine) -> OpenDecision:
     kind = _KINDS[task.what]
-    subject, commands = kind.explain(look, task, _word(look, task.account))
-    if broker_to_ask(look.read, party, task):
+    subject, commands = kind.explain(context, task, _word(context, task.account))
+    if broker_to_ask(context.read, party, task):
         commands = {}
     answers = tuple(DecisionAnswer(choice, f"p2pledger {line}") for choice, line in commands.items())
     return OpenDecision(task, answers, **{kind.subject: subject})

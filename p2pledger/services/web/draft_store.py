@@ -23,8 +23,8 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.read_context import ReadContext
 
-MOST_DRAFTS: Final = 1_000
-MOST_DRAFTS_EACH: Final = 50
+MAX_DRAFTS: Final = 1_000
+MAX_DRAFTS_EACH: Final = 50
 _ACCOUNT: Final = re.compile("[0-9a-f]{64}")
 _SUFFIX: Final = ".draft"
 _MAX_DECODED_BYTES: Final = 4_096
@@ -45,17 +45,17 @@ class Tray:
         self._decoded: dict[bytes, Draft] = {}
         """Small drafts by the contents of their files, which are still read each time. They are never modified."""
 
-    def put(self, look: ReadContext, proposer: bytes, draft: Draft) -> Waiting:
+    def put(self, context: ReadContext, proposer: bytes, draft: Draft) -> Waiting:
         """Store a draft, merging the signatures of a stored copy. InvalidInput ``wrong_network`` or ``expired``;
         Problematic ``too_many_drafts`` or ``not_stored``."""
-        draft.check(look.past.genesis.network_id, look.height)
+        draft.check(context.past.genesis.network_id, context.height)
         with self.changing:
-            if known := self.waiting(look, draft.id):
+            if known := self.waiting(context, draft.id):
                 return self.sign(known[0], draft.signatures)
-            divisor = 4 if look.scope.is_guest else 1
-            each, total = MOST_DRAFTS_EACH // divisor, MOST_DRAFTS // divisor
+            divisor = 4 if context.scope.is_guest else 1
+            each, total = MAX_DRAFTS_EACH // divisor, MAX_DRAFTS // divisor
             is_full = partial(self._is_full, proposer, each, total)
-            if is_full() and self.waiting(look) and is_full():  # Reading clears it up.
+            if is_full() and self.waiting(context) and is_full():  # Reading clears it up.
                 hint = f"Send or decline some. There is room for {each} of a party, {total:,} in all"
                 raise Problematic("too many drafts are stored", hint=hint, code="too_many_drafts")
             return self._store(Waiting(proposer, draft))
@@ -81,39 +81,39 @@ class Tray:
         self._remember(data, draft)
         return waiting
 
-    def waiting(self, look: ReadContext, identifier: bytes = b"") -> list[Waiting]:
+    def waiting(self, context: ReadContext, identifier: bytes = b"") -> list[Waiting]:
         """Return the drafts that can still settle, or the one with this identifier. Delete the files of ended ones."""
         found = []
         with self.changing:
             for proposer, path in self._files(identifier):
                 try:
-                    found.append(Waiting(bytes.fromhex(proposer), self._load(path, look)))
+                    found.append(Waiting(bytes.fromhex(proposer), self._load(path, context)))
                 except (OSError, InvalidInput) as error:
                     logging.getLogger("p2pledger.web").error("the draft %s is left out: %s", path, error)
-            outcomes = look.past.index.outcomes([one.draft.id for one in found]) if found else []
+            outcomes = context.past.index.outcomes([one.draft.id for one in found]) if found else []
             for one, outcome in zip(list(found), outcomes, strict=True):
                 # Anybody can send a copy with too few signatures: a refusal ends only a draft that is complete.
                 is_done = outcome is not None and not (outcome.code and one.draft.missing)
-                if is_done or one.draft.transaction.valid_until <= look.height:
+                if is_done or one.draft.transaction.valid_until <= context.height:
                     found.remove(one)
                     self.remove(one.draft.id)
         return found
 
-    def _load(self, path: str, look: ReadContext) -> Draft:
+    def _load(self, path: str, context: ReadContext) -> Draft:
         with open(path, "rb") as file:
             data = file.read(MAX_DRAFT_BYTES + 1)
         if data not in self._decoded:
             self._remember(data, draft := Draft.decode(data))
         else:
             draft = copy(self._decoded[data])
-        draft.names = look.names
+        draft.names = context.names
         return draft
 
     def _remember(self, data: bytes, draft: Draft) -> None:
         if len(data) <= _MAX_DECODED_BYTES:
             self._decoded[data] = copy(draft)
             self._decoded[data].names = Names()  # Those of a request would keep its state alive.
-            if len(self._decoded) > MOST_DRAFTS:
+            if len(self._decoded) > MAX_DRAFTS:
                 del self._decoded[next(iter(self._decoded))]
 
     def remove(self, identifier: bytes) -> None:

@@ -37,7 +37,7 @@ from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.directory import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
-from p2pledger.primitives.schema.forms import OPTIONAL, schema_of
+from p2pledger.primitives.schema.schemas import OPTIONAL, schema_of
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.primitives.text.typed_text import normalise_column_name
 from p2pledger.services.web.chain import OperationLine, operation_lines
@@ -49,7 +49,7 @@ from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand, File
 from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
 
-_MOST_OPERATIONS: Final = 256
+_MAX_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")
 """The terms that only a draft file can set, not a JSON body."""
 _KEY_CHANGES: Final = (SetPolicy, StartRecovery, OrderRecovery)
@@ -110,16 +110,16 @@ def _answer(waiting: Waiting) -> DraftAnswer:
     return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message, warnings)
 
 
-def _visible(errand: Errand, look: ReadContext, identifier: bytes = b"") -> list[Waiting]:
-    return [one for one in errand.tray.waiting(look, identifier) if look.scope.may_read_any(one.draft.asked)]
+def _visible(errand: Errand, context: ReadContext, identifier: bytes = b"") -> list[Waiting]:
+    return [one for one in errand.tray.waiting(context, identifier) if context.scope.may_read_any(one.draft.asked)]
 
 
-def _is_listed(look: ReadContext, found: Draft) -> bool:
-    return not restrictive_orders(found.transaction.operations) or any(map(look.scope.looks_through, found.asked))
+def _is_listed(context: ReadContext, found: Draft) -> bool:
+    return not restrictive_orders(found.transaction.operations) or any(map(context.scope.looks_through, found.asked))
 
 
-def _one(errand: Errand, look: ReadContext, identifier: bytes) -> Waiting:
-    for found in _visible(errand, look, identifier):
+def _one(errand: Errand, context: ReadContext, identifier: bytes) -> Waiting:
+    for found in _visible(errand, context, identifier):
         return found
     hint = "It may have been sent or declined, or have expired"
     raise InvalidInput(f"no draft {identifier.hex()} is visible to you here", hint=hint, code="unknown_draft")
@@ -134,10 +134,10 @@ def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
 async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Drafts:
     """The drafts at this node. With ``who``, those that await the signature of that party or account."""
 
-    def listed(look: ReadContext) -> Drafts:
-        lines = [_answer(one) for one in _visible(errand, look) if _is_listed(look, one.draft)]
+    def listed(context: ReadContext) -> Drafts:
+        lines = [_answer(one) for one in _visible(errand, context) if _is_listed(context, one.draft)]
         if who:
-            own = look.read.accounts(who)
+            own = context.read.accounts(who)
             lines = [line for line in lines if any(one.account in own and not one.has_signed for one in line.signers)]
         return Drafts(tuple(lines))
 
@@ -146,12 +146,14 @@ async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Dra
 
 async def draft(errand: Errand, id: Digest) -> DraftAnswer:
     """One draft, with its operations and missing signatures."""
-    return await errand.answer(lambda look: _answer(_one(errand, look, id)))
+    return await errand.answer(lambda context: _answer(_one(errand, context, id)))
 
 
 async def draft_file(errand: Errand, id: Digest) -> File:
     """The file of a draft, for p2pledger draft sign."""
-    return await errand.look(lambda look: File(f"{id.hex()[:16]}.draft", _one(errand, look, id).draft.encode()))
+    return await errand.read_state(
+        lambda context: File(f"{id.hex()[:16]}.draft", _one(errand, context, id).draft.encode())
+    )
 
 
 async def propose(errand: Errand, accept_risk: bool = False) -> DraftAnswer:
@@ -177,56 +179,56 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
     else:
         await require_usable(await errand.desk.client(), Draft.decode(errand.body), "file")
 
-    def keep(look: ReadContext) -> DraftAnswer:
+    def keep(context: ReadContext) -> DraftAnswer:
         given = Draft.decode(errand.body) if made is None else Draft(made, {})
-        found = _as_the_ledger_asks(look, given, has_payer=made is None)
+        found = _as_the_ledger_asks(context, given, has_payer=made is None)
         require_posted_contents(found)
-        signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
+        signer = _signer(found, [context.scope.key]) or _signer(found, found.signatures)
         if signer is None:
             hint = f"Sign the file first, or send {_TOKEN}"
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
-        proposer = guest_party(look.scope) or holder_of(look.read.books, signer)
-        if is_supervisor(look.read.books, proposer):  # Nobody else may learn whose an account is.
-            _require_hidden_from_targets(look, found, proposer)
-        return _answer(errand.tray.put(look, proposer, found))
+        proposer = guest_party(context.scope) or holder_of(context.read.books, signer)
+        if is_supervisor(context.read.books, proposer):  # Nobody else may learn whose an account is.
+            _require_hidden_from_targets(context, found, proposer)
+        return _answer(errand.tray.put(context, proposer, found))
 
     return await errand.answer(keep)
 
 
-def _require_hidden_from_targets(look: ReadContext, found: Draft, proposer: bytes) -> None:
+def _require_hidden_from_targets(context: ReadContext, found: Draft, proposer: bytes) -> None:
     """Refuse to store a regulatory order that its target could read here. Raises InvalidInput ``risk_not_accepted``."""
-    books = look.read.books
+    books = context.read.books
     readers = {party for account in found.asked for party, _ in entitled_to(books, account, None)} | found.asked.keys()
     for order in restrictive_orders(found.transaction.operations):
         named = getattr(order, "party", b"") or getattr(order, "account", b"")
         target = customer_of(books, named) or holder_of(books, named) if named else b""
-        if name := look.read.name(target or None):
-            is_exposed = name == look.node or target in readers or is_supervisor(books, target)
+        if name := context.read.name(target or None):
+            is_exposed = name == context.node or target in readers or is_supervisor(books, target)
         else:  # It may affect this node's operator.
-            is_exposed = look.read.name(proposer) != look.node
+            is_exposed = context.read.name(proposer) != context.node
         if is_exposed:
             what = "the target may be able to read an order that waits at this node"
             hint = "Nothing was stored. Collect the signatures in a draft file, or use a regulator's node"
             raise InvalidInput(what, hint=hint, code="risk_not_accepted")
 
 
-def _as_the_ledger_asks(look: ReadContext, given: Draft, *, has_payer: bool) -> Draft:
+def _as_the_ledger_asks(context: ReadContext, given: Draft, *, has_payer: bool) -> Draft:
     """Return the draft with the signers that the ledger requires.
 
     If it has no fee payer, the first signer that the reader may know pays.
     """
-    body, asked = given.check(look.past.genesis.network_id, look.height).transaction, {}
-    signers: Signers = look.view("signers", tuple([encode(one.values()) for one in body.operations]))
+    body, requested = given.check(context.past.genesis.network_id, context.height).transaction, {}
+    signers: Signers = context.view("signers", tuple([encode(one.values()) for one in body.operations]))
     if not has_payer:
         if not signers.accounts:
-            raise no_signers_error(body.operations if look.scope.reads_all else ())
+            raise no_signers_error(body.operations if context.scope.reads_all else ())
         body = replace(body, fee_payer=signers.accounts[0])
     for account in (body.fee_payer, *signers.accounts):
-        row = look.read.books.account(account)
+        row = context.read.books.account(account)
         if row is None:
             raise InvalidInput(f"there is no account {account.hex()} that could sign", code="unknown_account")
-        asked[account] = row.policy
-    return Draft(body, asked, given.signatures, look.names, posted=given.posted)
+        requested[account] = row.policy
+    return Draft(body, requested, given.signatures, context.names, posted=given.posted)
 
 
 def _refuse_ignored(given: Collection[str], terms: Collection[str], hint: str) -> None:
@@ -244,8 +246,8 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
     try:
         given = parse_json(errand.body, make_object=reject_duplicate_keys)
         found = [(line["operation"], dict(line["fields"].items())) for line in given["operations"]]
-        if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
-            raise ValueError(f"a draft may have at most {_MOST_OPERATIONS} operations, each named by a string")
+        if len(found) > _MAX_OPERATIONS or not all(type(name) is str for name, _ in found):
+            raise ValueError(f"a draft may have at most {_MAX_OPERATIONS} operations, each named by a string")
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         hint = 'Write {"operations": [{"operation": "transfer", "fields": {"source": "broker-1", ...}}]}'
@@ -260,26 +262,26 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
             _refuse_ignored(beside, [one.name for one in schema_of(operation_kind(name))], "Move it into fields")
         # The node would look a reference up with its operator's rights, and so tell of the trades of others.
         if INSTRUCTION_KIND in fields and not re.fullmatch("[0-9a-fA-F]{64}", named := str(fields[INSTRUCTION_KIND])):
-            if not await errand.look(lambda look: look.scope.reads_all):
+            if not await errand.read_state(lambda context: context.scope.reads_all):
                 hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
                 raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
         # Likewise, it would name the party's other accounts that have a removed key.
         if operation_kind(name) in _KEY_CHANGES and isinstance(account := fields.get("account"), str):
-            await errand.look(partial(_require_reader_of, account))
+            await errand.read_state(partial(_require_reader_of, account))
     return found
 
 
-def _require_reader_of(account: str, look: ReadContext) -> None:
-    if not look.scope.reads_all and not look.scope.may_read(look.names.find_account(account) or bytes(32)):
-        raise look.scope.refusal(f"the keys of {account[:80]!r}")
+def _require_reader_of(account: str, context: ReadContext) -> None:
+    if not context.scope.reads_all and not context.scope.may_read(context.names.find_account(account) or bytes(32)):
+        raise context.scope.refusal(f"the keys of {account[:80]!r}")
 
 
 async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature) -> DraftAnswer:
     """Add a signature that this key has made over the draft's message."""
 
-    def add(look: ReadContext) -> DraftAnswer:
+    def add(context: ReadContext) -> DraftAnswer:
         with errand.tray.changing:
-            signed = errand.tray.sign(_one(errand, look, id), {key: signature})
+            signed = errand.tray.sign(_one(errand, context, id), {key: signature})
         return _answer(signed)
 
     return await errand.answer(add)
@@ -288,9 +290,9 @@ async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature)
 async def decline(errand: Errand, id: Digest) -> DraftAnswer:
     """Remove a draft, as one of its signers. Signatures in copies stay valid until it expires."""
 
-    def remove(look: ReadContext) -> DraftAnswer:
-        found = _one(errand, look, id)
-        if _signer(found.draft, [look.scope.key]) is None:
+    def remove(context: ReadContext) -> DraftAnswer:
+        found = _one(errand, context, id)
+        if _signer(found.draft, [context.scope.key]) is None:
             raise InvalidInput("only its signers may decline a draft", hint=f"Send {_TOKEN}", code="not_entitled")
         errand.tray.remove(id)
         return _answer(found)
@@ -307,21 +309,21 @@ async def send(
     claim that may fail is refused, unless ``accept_risk`` is true.
     """
 
-    def stored(look: ReadContext) -> Draft:
-        found = _one(errand, look, id)
-        if errand.body and _is_edited(errand.body, json_of(_answer(found), look)):
+    def stored(context: ReadContext) -> Draft:
+        found = _one(errand, context, id)
+        if errand.body and _is_edited(errand.body, json_of(_answer(found), context)):
             hint = "Create a new draft with POST /drafts"
             raise InvalidInput(
                 "the request body differs from the stored draft, which cannot be edited", hint=hint, code="malformed"
             )
         return found.draft
 
-    def require_new(look: ReadContext) -> None:
+    def require_new(context: ReadContext) -> None:
         for signer, batch in product(draft.asked, batches):
-            if warnings := look.visible("booking_warnings", signer, batch):
+            if warnings := context.visible("booking_warnings", signer, batch):
                 require_new_in_file(draft.transaction.operations, warnings.lines)
 
-    draft = await errand.look(stored)
+    draft = await errand.read_state(stored)
     signed, batches = draft.signed, encode_deals(draft.transaction.operations)
     client = await errand.desk.client()
     with upgrade_risks.accept_risk() if accept_risk else nullcontext():
@@ -330,7 +332,7 @@ async def send(
         await confirm_drafted(client, draft.transaction.operations)
     if batches and not separate:
         errand.require_height(await client.final_height())  # The index may lack the newest booking.
-        await errand.look(require_new)
+        await errand.read_state(require_new)
     return await delivered(errand, signed, seconds, accept_risk=accept_risk)
 
 

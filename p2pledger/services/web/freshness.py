@@ -27,7 +27,7 @@ _VALID_S: Final = 1.0
 _MAX_LAG_S: Final = 4.0
 """The maximum lag of the index: it is stale unless it has every block that its node had this long ago."""
 _INDEX_WITHIN_S: Final = 2.0
-_LOOK_S: Final = 0.02
+_POLL_S: Final = 0.02
 
 
 class Watch:
@@ -53,7 +53,7 @@ class Watch:
             return self._mark
         async with self._asking:
             if (asked_s := trio.current_time()) >= self._valid_until_s:
-                self._mark = await self._judge(asked_s)
+                self._mark = await self._validate(asked_s)
                 self._valid_until_s = (asked_s if self._mark is None else trio.current_time()) + _VALID_S
             return self._mark
 
@@ -89,10 +89,10 @@ class Watch:
         """Return the index's height when it has grown, or after a short time. Without a session, poll its file."""
         if (pushed := await self._desk.index_height_after(height)) is not None:
             return pushed
-        await trio.sleep(_LOOK_S)
+        await trio.sleep(_POLL_S)
         return await self._index_height()
 
-    async def _judge(self, asked_s: float) -> Staleness | None:
+    async def _validate(self, asked_s: float) -> Staleness | None:
         name, standing = self._shelf.config.name, await self._standing()
         height = await self._index_height()
         if standing is None or standing.mark is not None:

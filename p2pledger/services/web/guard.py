@@ -25,9 +25,9 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web.problems import Problematic, response_to
 
 API: Final = "/api/v1"
-MOST_BODY_BYTES: Final = 1_048_576
+MAX_BODY_BYTES: Final = 1_048_576
 _BODY_WITHIN_S: Final = 20.0
-_MOST_OPEN: Final = 512
+_MAX_OPEN: Final = 512
 """The maximum number of open requests, including streams."""
 _PREFIX: Final = re.compile(r"(/[A-Za-z0-9._~-]+)*")
 _SECURITY_HEADERS: Final = {
@@ -152,7 +152,7 @@ class Guard:
         self._open += 1
         try:
             headers, peer = Headers(scope=scope), (scope.get("client") or ("",))[0]
-            self._judge(headers, peer, may_omit_host=scope.get("http_version") == "1.0")
+            self._validate(headers, peer, may_omit_host=scope.get("http_version") == "1.0")
             prefix = self._reach.prefix_of(headers, peer)
             # A slash in a name or reference, written as %2F, must not part the path.
             if "%" in (path := scope["raw_path"].decode("latin-1")):
@@ -171,7 +171,7 @@ class Guard:
         finally:
             self._open -= 1
 
-    def _judge(self, headers: Headers, peer: str, *, may_omit_host: bool) -> None:
+    def _validate(self, headers: Headers, peer: str, *, may_omit_host: bool) -> None:
         for host in headers.getlist("host") or ([] if may_omit_host else [""]):
             if not self._is_host(host):
                 what = f"this server does not accept the host name {host[:80]!r}"
@@ -185,15 +185,15 @@ class Guard:
                 "Use this server's explorer, or a client other than a browser. A proxy must forward Host with its port"
             )
             raise Problematic("cross-origin requests are not allowed", hint=hint, code="foreign_origin")
-        if self._open > _MOST_OPEN:
+        if self._open > _MAX_OPEN:
             raise Problematic("too many requests are open", hint="Ask again in a second", code="busy")
         length = headers.get("content-length", "0")
-        if not length.isdecimal() or int(length) > MOST_BODY_BYTES:
+        if not length.isdecimal() or int(length) > MAX_BODY_BYTES:
             raise _too_large()
 
 
 def _too_large() -> Problematic:
-    hint = f"A request has at most {MOST_BODY_BYTES:,} bytes"
+    hint = f"A request has at most {MAX_BODY_BYTES:,} bytes"
     return Problematic("the request is too large", hint=hint, code="too_large")
 
 
@@ -202,7 +202,7 @@ class _Body:
 
     def __init__(self, receive: Receive) -> None:
         self._receive = receive
-        self._left_bytes = MOST_BODY_BYTES
+        self._left_bytes = MAX_BODY_BYTES
         self._is_whole = False
         self._until_s = trio.current_time() + _BODY_WITHIN_S
 

@@ -18,7 +18,7 @@ from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.matching import NO_PLACE, PlaceOfTrade, TradeBreaks
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
-from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 from p2pledger.services.web.searching import instruction_named
@@ -51,7 +51,7 @@ class InstructionAnswer:
 
 
 def instructions(
-    look: ReadContext,
+    context: ReadContext,
     party: MaybeAccount = b"",
     by: MaybeAccount = b"",
     reference: Word = "",
@@ -67,29 +67,29 @@ def instructions(
         raise InvalidInput(f"{settlement!r} is not a settlement status", hint=hint, code="bad_field")
     lines: list[ReasonLine] = []
     while True:
-        page: ReasonList = look.view("instruction_list", party, by, reference, after, limit)
+        page: ReasonList = context.view("instruction_list", party, by, reference, after, limit)
         lines += [one for one in page.lines if settlement in ("", one.line.settlement) and code in ("", one.line.code)]
         if len(lines) > limit:
             return ReasonList(tuple(lines[:limit]), lines[limit - 1].line.id)
-        if len(lines) == limit or not page.next or look.is_late:
+        if len(lines) == limit or not page.next or context.is_late:
             return ReasonList(tuple(lines), page.next)
         after = page.next
 
 
 def open_of(
-    look: ReadContext, accounts: Collection[bytes], after: bytes = b""
+    context: ReadContext, accounts: Collection[bytes], after: bytes = b""
 ) -> Iterator[tuple[bytes, InstructionReasons]]:
     """Yield each open trade that the reader may see, once, with the key of its scheduled task.
 
     With ``accounts``, yield only their trades, and of a matched pair their own instruction. The search goes through the
     scheduled tasks, so settled instructions do not slow it down.
     """
-    books = look.read.books
+    books = context.read.books
     brokers = {holder_of(books, each) for each in accounts if customer_of(books, each) in accounts}
-    keys: Iterable[bytes] = look.read.task_keys(after)
-    if accounts and look.read.has_indexes:
+    keys: Iterable[bytes] = context.read.task_keys(after)
+    if accounts and context.read.has_indexes:
         own_keys = (
-            due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(look.read, accounts)
+            due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(context.read, accounts)
         )
         keys = (key for key in own_keys if key > after)
     for key in keys:
@@ -103,16 +103,16 @@ def open_of(
         own = row.pair if row.pair and row.counterparty in accounts else item.reference
         found = None
         if own != row.pair and row.pair and row.by not in accounts and holder_of(books, row.counterparty) in brokers:
-            found = look.visible("instruction_reasons", row.pair)  # A customer's side is her broker's instruction.
-        if (found := found or look.visible("instruction_reasons", own)) is not None:
+            found = context.visible("instruction_reasons", row.pair)  # A customer's side is her broker's instruction.
+        if (found := found or context.visible("instruction_reasons", own)) is not None:
             yield key, found
 
 
-def _queue(look: ReadContext, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
-    accounts = look.read.with_managed(look.read.accounts(party) if party else ())
+def _queue(context: ReadContext, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
+    accounts = context.read.with_managed(context.read.accounts(party) if party else ())
 
     def lines() -> Iterator[tuple[bytes, ReasonLine]]:
-        for key, found in open_of(look, accounts, after):
+        for key, found in open_of(context, accounts, after):
             line = found.told.line
             code = next((side.code for side in found.sides if side.account in accounts), line.code)
             if (line.settlement == "failing" or code not in IN_TIME) is is_stuck:
@@ -122,49 +122,54 @@ def _queue(look: ReadContext, party: bytes, after: bytes, limit: int, *, is_stuc
     return ReasonList(tuple([line for _, line in page[:limit]]), page[limit - 1][0] if len(page) > limit else b"")
 
 
-def exceptions(look: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+def exceptions(
+    context: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100
+) -> ReasonList:
     """Failing, unmatched and blocked trades with their reasons, each once, the most urgent first."""
-    return _queue(look, party, after, limit, is_stuck=True)
+    return _queue(context, party, after, limit, is_stuck=True)
 
 
-def due(look: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+def due(context: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
     """Trades that only await their settlement time, each once, the earliest first."""
-    return _queue(look, party, after, limit, is_stuck=False)
+    return _queue(context, party, after, limit, is_stuck=False)
 
 
-def trade_breaks(look: ReadContext, who: Account, after: Annotated[Reference, OPTIONAL] = b"") -> TradeBreaks:
+def trade_breaks(context: ReadContext, who: Account, after: Annotated[Reference, OPTIONAL] = b"") -> TradeBreaks:
     """A party's unmatched instructions that nearly match one of the counterparty, with both sides' values."""
-    found: TradeBreaks = look.view("trade_breaks", who, after)
+    found: TradeBreaks = context.view("trade_breaks", who, after)
     return found
 
 
-def instruction(look: ReadContext, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
+def instruction(context: ReadContext, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
     """One instruction by identifier or reference, with its lifecycle, each side's reason code, any shortfall, and a
     settlement forecast."""
-    identifier = instruction_named(look, instruction)
-    height, found = look.view_at("instruction_reasons", identifier)
+    identifier = instruction_named(context, instruction)
+    height, found = context.view_at("instruction_reasons", identifier)
     line, steps = found.told.line, [moment for moment in found.told.moments if moment.height]
     forecast: Forecast | None = None
     if line.processing in ("pending", "accepted") and line.settlement != "settled":
-        forecast = look.view("forecast", identifier)
-    if line.matching == "matched" and (matched := _matched(look, identifier, height)).height > look.past.index.base:
+        forecast = context.view("forecast", identifier)
+    if (
+        line.matching == "matched"
+        and (matched := _matched(context, identifier, height)).height > context.past.index.base
+    ):
         steps.insert(1, matched)
     final = next((step.height for step in steps if step.name == "final"), 0)
-    way = steps_of(look, look.block(final).header) if final >= look.past.first_height else ()
-    _, place = look.view_at("place_of_trade", identifier)
-    _, charges = look.view_at("instruction_charges", identifier)
-    return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height, place, charges)
+    way = steps_of(context, context.block(final).header) if final >= context.past.first_height else ()
+    _, place = context.view_at("place_of_trade", identifier)
+    _, charges = context.view_at("instruction_charges", identifier)
+    return InstructionAnswer(found, forecast, tuple(steps), way, height < context.height, place, charges)
 
 
-def _matched(look: ReadContext, identifier: bytes, last: int) -> MomentLine:
+def _matched(context: ReadContext, identifier: bytes, last: int) -> MomentLine:
     """Find the height of matching in the row's history, since the row does not record it."""
 
     def is_matched(height: int) -> bool:
-        row = Books(look.past.index.at(height)).row(InstructionRow, identifier)
+        row = Books(context.past.index.at(height)).row(InstructionRow, identifier)
         return row is not None and row.matched is Matched.MATCHED
 
-    height = bisect_left(range(last), True, look.past.index.base, key=is_matched)
-    return MomentLine("matched", height, look.past.index.time_at(height) or 0)
+    height = bisect_left(range(last), True, context.past.index.base, key=is_matched)
+    return MomentLine("matched", height, context.past.index.time_at(height) or 0)
 
 
 _TAG: Final = "Instructions"

@@ -14,7 +14,7 @@ from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
@@ -66,24 +66,26 @@ class Ladders:
     left_out_bonds: tuple[bytes, ...] = ()
 
 
-def ladder(look: ReadContext, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
+def ladder(context: ReadContext, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
     """The cash ladder of a party for the given number of days."""
-    accounts = set(look.read.accounts_for("the cash ladder of", who))
-    calendar = calendar_of(look.read.version)
+    accounts = set(context.read.accounts_for("the cash ladder of", who))
+    calendar = calendar_of(context.read.version)
     flows: list[CashFlow] = []
     left_out: dict[str, list[bytes]] = {"contract": [], "bond": []}
     for feature in FEATURES:
-        for each in () if isinstance(feature.cash_ladder, NotApplicable) else feature.cash_ladder(look.read, accounts):
+        for each in (
+            () if isinstance(feature.cash_ladder, NotApplicable) else feature.cash_ladder(context.read, accounts)
+        ):
             if isinstance(each, UnknownFlows):
                 left_out[each.kind].append(each.reference)
             else:
                 flows.append(each)
     opening = Counter[bytes]()
-    for held in look.view("positions", who).lines:
+    for held in context.view("positions", who).lines:
         opening[held.asset] += sum(
             one.amount for one in held.buckets if one.bucket == "free" or one.what in ("instruction", "earmark")
         )
-    today = calendar.day_of(look.time_ms)
+    today = calendar.day_of(context.time_ms)
     by_asset: defaultdict[bytes, list[CashFlow]] = defaultdict(list)
     for flow in sorted(flows, key=lambda flow: flow.day):
         if flow.amount and flow.day <= today + days:
@@ -91,13 +93,13 @@ def ladder(look: ReadContext, who: Account, days: Annotated[int, within(1, 36_50
     lines = [
         Ladder(
             asset,
-            look.decimals(asset),
+            context.decimals(asset),
             opening[asset],
             tuple(_rungs(opening[asset], by_asset[asset], today)),
-            any(orders_over(look.read.books, asset, account) for account in accounts),
+            any(orders_over(context.read.books, asset, account) for account in accounts),
         )
         for asset in sorted({*opening, *by_asset})
-        if look.asset(asset).kind is AssetKind.MONEY
+        if context.asset(asset).kind is AssetKind.MONEY
     ]
     return Ladders(tuple(lines), tuple(left_out["contract"]), tuple(left_out["bond"]))
 

@@ -38,10 +38,10 @@ from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import parameters_of
 from p2pledger.services.web.tokens import Token
 
-MOST_STREAMS: Final = 256
+MAX_STREAMS: Final = 256
 _MAX_GUEST_STREAMS: Final = 64
 _MAX_STREAMS_PER_GUEST: Final = 8
-_LOOK_EVERY_S: Final = 0.1
+_POLL_INTERVAL_S: Final = 0.1
 _HEARTBEAT_S: Final = 15.0
 _BLOCKS: Final = 200
 """The maximum number of blocks in one read."""
@@ -51,7 +51,7 @@ _WHOLE_BLOCK: Final = 2**32
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _Subscription:
     """The account whose events are requested, if any, the reader's token, and its party if it is a guest."""
 
     account: bytes
@@ -65,9 +65,9 @@ _Write: TypeAlias = Callable[[str], Awaitable[None]]
 class _Stream(Response):
     """A streaming response. It sends what ``tell`` writes, until that returns or the reader disconnects."""
 
-    def __init__(self, tell: Callable[[_Write], Awaitable[None]], place: AbstractContextManager[None]) -> None:
+    def __init__(self, report: Callable[[_Write], Awaitable[None]], place: AbstractContextManager[None]) -> None:
         self._place = place
-        self.status_code, self.media_type, self._tell = 200, "text/event-stream", tell
+        self.status_code, self.media_type, self._report = 200, "text/event-stream", report
         # Without these HAProxy may compress the events and nginx buffers them. Both would delay them.
         self.init_headers({"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"})
 
@@ -86,7 +86,7 @@ class _Stream(Response):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(until_disconnect)
                 if scope["method"] != "HEAD":
-                    await self._tell(write)
+                    await self._report(write)
                 await write("")
                 nursery.cancel_scope.cancel()
 
@@ -111,8 +111,8 @@ class Live:
     async def run(self) -> None:
         """Poll for new blocks while a stream is open."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._look_for_blocks)
-            nursery.start_soon(self._look_for_marks)
+            nursery.start_soon(self._poll_blocks)
+            nursery.start_soon(self._poll_marks)
 
     async def mark(self) -> Staleness | None:
         """Return why the newest state may be out of date; None if it is current."""
@@ -130,16 +130,16 @@ class Live:
         if not self._streams:
             self._mark = None
             await self._opened.park()
-        await trio.sleep(_LOOK_EVERY_S)
+        await trio.sleep(_POLL_INTERVAL_S)
 
-    async def _look_for_marks(self) -> None:
+    async def _poll_marks(self) -> None:
         while True:
             await self._pause()
             before, self._mark = self._mark, await self.mark() if self._streams else None
             if (before is None) != (self._mark is None):
-                self._tell()
+                self._report()
 
-    async def _look_for_blocks(self) -> None:
+    async def _poll_blocks(self) -> None:
         newest = -1
         while True:
             await self._pause()
@@ -147,14 +147,14 @@ class Live:
                 height = await trio.to_thread.run_sync(self._shelf.height, limiter=self._limiter)
                 if height != newest:
                     newest = height
-                    self._tell()
+                    self._report()
 
     def end(self) -> None:
         """End all streams, so that the process can exit."""
         self._is_over = True
-        self._tell()
+        self._report()
 
-    def _tell(self) -> None:
+    def _report(self) -> None:
         news, self._news = self._news, trio.Event()
         news.set()
 
@@ -173,13 +173,13 @@ class Live:
                 )
         after = request.headers.get("last-event-id") or given.get("after", "now")
         who = given.get("account", "")
-        asked, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
+        requested, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
         await self.mark()  # It finds out whether the rights in the index are current.
-        first, position = await self._page(asked, position)
+        first, position = await self._page(requested, position)
         # Whoever loses the stream before its first event resumes from here, and not from a later "now".
         first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
-        place = self._guest_place(asked.guest) if asked.guest else self._place(client)
-        return _Stream(partial(self._follow, asked, first, position), place)
+        place = self._guest_place(requested.guest) if requested.guest else self._place(client)
+        return _Stream(partial(self._follow, requested, first, position), place)
 
     @contextmanager
     def _guest_place(self, party: bytes) -> Iterator[None]:
@@ -200,11 +200,11 @@ class Live:
 
         Raises Problematic ``busy``.
         """
-        if sum(map(len, self._streams.values())) >= MOST_STREAMS:
+        if sum(map(len, self._streams.values())) >= MAX_STREAMS:
             most = max(self._streams.values(), key=len)
             if len(most) < len(self._streams.get(client, ())) + 2:
                 hint = (
-                    f"This address has used up its share of the {MOST_STREAMS} streams: close one, or read the events "
+                    f"This address has used up its share of the {MAX_STREAMS} streams: close one, or read the events "
                     "in pages"
                 )
                 raise Problematic("too many streams are open", hint=hint, code="busy")
@@ -221,7 +221,7 @@ class Live:
                     if not own:
                         del self._streams[client]
 
-    async def _follow(self, asked: _Asked, part: str, position: Position, write: _Write) -> None:
+    async def _follow(self, requested: _Subscription, part: str, position: Position, write: _Write) -> None:
         await write(f"retry: 1000\n\n{part}")
         is_marked = False
         while not self._is_over:
@@ -230,7 +230,7 @@ class Live:
                 is_marked = mark is not None
                 await write(_event("current", "", {}) if mark is None else _event("stale", "", asdict(mark)))
             try:
-                part, position = await self._page(asked, position)
+                part, position = await self._page(requested, position)
             except P2PLedgerError as error:
                 if error.code != "index_behind":
                     await write(_event("problem", "", asdict(problem_of(error))))
@@ -243,21 +243,21 @@ class Live:
             if part:
                 await write(part)
 
-    async def _page(self, asked: _Asked, position: Position) -> tuple[str, Position]:
-        limit = await self.limit_of(asked.token)
-        limiter = self._guest_limiter if asked.guest else self._limiter
-        return await trio.to_thread.run_sync(self._read, asked, position, limit, limiter=limiter)
+    async def _page(self, requested: _Subscription, position: Position) -> tuple[str, Position]:
+        limit = await self.limit_of(requested.token)
+        limiter = self._guest_limiter if requested.guest else self._limiter
+        return await trio.to_thread.run_sync(self._read, requested, position, limit, limiter=limiter)
 
-    def _begin(self, who: str, after: str, token: Token | None) -> tuple[_Asked, Position]:
+    def _begin(self, who: str, after: str, token: Token | None) -> tuple[_Subscription, Position]:
         with self._shelf.past() as past:
-            look = self._shelf.look(past, past.index.height, token)
-            account = look.value(Account("account"), who) if who else b""
+            context = self._shelf.context_for(past, past.index.height, token)
+            account = context.value(Account("account"), who) if who else b""
             if account:
-                look.require("the events of", account)
-            position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else parse_cursor(after)
-            return _Asked(account, token, guest_party(look.scope)), position
+                context.require("the events of", account)
+            position = Position(context.height, b"", _WHOLE_BLOCK) if after == "now" else parse_cursor(after)
+            return _Subscription(account, token, guest_party(context.scope)), position
 
-    def _read(self, asked: _Asked, position: Position, limit: AccessLimit) -> tuple[str, Position]:
+    def _read(self, requested: _Subscription, position: Position, limit: AccessLimit) -> tuple[str, Position]:
         """Return the events after a position as text, and the new position."""
         with self._shelf.past() as past:
             newest = past.index.height
@@ -273,30 +273,30 @@ class Live:
                 )
             if newest == position.height and position.skip >= _WHOLE_BLOCK:
                 return "", position
-            look = self._shelf.look(past, newest, asked.token, limit=limit)
+            context = self._shelf.context_for(past, newest, requested.token, limit=limit)
             parts: list[str] = []
             events = []
-            if asked.account:
-                look.require("the events of", asked.account)
-                events = happened(look, asked.account, position, _EVENTS)
+            if requested.account:
+                context.require("the events of", requested.account)
+                events = happened(context, requested.account, position, _EVENTS)
             is_whole = len(events) < _EVENTS
             first = position.height + (position.skip >= _WHOLE_BLOCK)
             for height in range(first, min(newest, first + _BLOCKS - 1) + 1):
                 while events and events[0].height == height:
                     event = events.pop(0)
                     position = parse_cursor(event.cursor)
-                    told = {"event": type(event).__name__.lower(), **json_of(event, look)}
-                    parts.append(_event(told["event"], event.cursor, told))
+                    values = {"event": type(event).__name__.lower(), **json_of(event, context)}
+                    parts.append(_event(values["event"], event.cursor, values))
                 if not events and not is_whole:
                     break  # There may be more of this block.
                 block = past.index.block_at(height) or b""
                 cursor = f"{height}-{block[:8].hex()}-{_WHOLE_BLOCK}"
-                parts.append(_event("block", cursor, json_of(block_line(look, height), look)))
+                parts.append(_event("block", cursor, json_of(block_line(context, height), context)))
                 position = parse_cursor(cursor)
             return "".join(parts), position
 
 
-def _event(name: str, cursor: str, told: Any) -> str:
+def _event(name: str, cursor: str, data: Any) -> str:
     return (
-        f"event: {name}\n{f'id: {cursor}{chr(10)}' if cursor else ''}data: {json.dumps(told, ensure_ascii=False)}\n\n"
+        f"event: {name}\n{f'id: {cursor}{chr(10)}' if cursor else ''}data: {json.dumps(data, ensure_ascii=False)}\n\n"
     )

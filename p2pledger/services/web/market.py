@@ -15,7 +15,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.schema.field_types import AssetName
-from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.primitives.schema.schemas import OPTIONAL
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import After, Limit, Resource, read
@@ -118,81 +118,90 @@ class Parties:
     next: bytes
 
 
-def _instrument(look: ReadContext, asset: bytes, row: Asset) -> InstrumentLine:
-    told = look.read.books.row(InstrumentRow, asset)
-    status = "active" if told is None else told.status.name.lower()
-    amounts = row.issued, row.redeemed, circulating(look.read.books, asset)
+def _instrument(context: ReadContext, asset: bytes, row: Asset) -> InstrumentLine:
+    reported = context.read.books.row(InstrumentRow, asset)
+    status = "active" if reported is None else reported.status.name.lower()
+    amounts = row.issued, row.redeemed, circulating(context.read.books, asset)
     return InstrumentLine(asset, row.kind, row.name, row.issuer, row.decimals, *amounts, status)
 
 
-def instruments(look: ReadContext, after: AfterAsset = b"", limit: Limit = 100) -> Instruments:
+def instruments(context: ReadContext, after: AfterAsset = b"", limit: Limit = 100) -> Instruments:
     """All instruments and monies, by register entry."""
-    found = list(islice(look.read.books.rows(Asset, after=after or None), limit + 1))
-    lines = tuple([_instrument(look, asset, row) for asset, row in found[:limit]])
+    found = list(islice(context.read.books.rows(Asset, after=after or None), limit + 1))
+    lines = tuple([_instrument(context, asset, row) for asset, row in found[:limit]])
     return Instruments(lines, lines[-1].asset if len(found) > limit else b"")
 
 
-def instrument(look: ReadContext, asset: AssetName) -> InstrumentAnswer:
+def instrument(context: ReadContext, asset: AssetName) -> InstrumentAnswer:
     """One instrument, with its reference data."""
-    line, told = _instrument(look, asset, look.asset(asset)), look.read.books.row(InstrumentRow, asset)
-    face = look.read.books.row(FaceValueRow, FaceValueRow.key(asset))
+    line, reported = _instrument(context, asset, context.asset(asset)), context.read.books.row(InstrumentRow, asset)
+    face = context.read.books.row(FaceValueRow, FaceValueRow.key(asset))
     face_value = price_text(face.face_value) if face and face.face_value else ""
-    if told is None:
+    if reported is None:
         return InstrumentAnswer(line, None, face_value)
-    words = told.status.name.lower(), told.nature.name.lower(), told.cfi, told.mic, told.ticker, told.currency
+    words = (
+        reported.status.name.lower(),
+        reported.nature.name.lower(),
+        reported.cfi,
+        reported.mic,
+        reported.ticker,
+        reported.currency,
+    )
     return InstrumentAnswer(
-        line, Description(*words, told.issue_day, told.maturity_day, told.governing_law, told.documents), face_value
+        line,
+        Description(*words, reported.issue_day, reported.maturity_day, reported.governing_law, reported.documents),
+        face_value,
     )
 
 
-def holders(look: ReadContext, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
+def holders(context: ReadContext, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
     """The holders of an instrument, by account. In a closed network, for its issuer and depository."""
-    row = _readable(look, asset)
-    page = look.read.version.scan(Table.HOLDINGS, asset, asset + after if after else None, limit + 1)
+    row = _readable(context, asset)
+    page = context.read.version.scan(Table.HOLDINGS, asset, asset + after if after else None, limit + 1)
     held = [(key[16:], Holding.decode(data)) for key, data in page[:limit]]
-    lines = tuple([_holder(look, asset, account, holding.free, holding.locked) for account, holding in held])
-    total = circulating(look.read.books, asset)
+    lines = tuple([_holder(context, asset, account, holding.free, holding.locked) for account, holding in held])
+    total = circulating(context.read.books, asset)
     return Holders(asset, row.decimals, total, lines, lines[-1].account if len(page) > limit else b"")
 
 
-def concentration(look: ReadContext, asset: AssetName) -> Concentration:
+def concentration(context: ReadContext, asset: AssetName) -> Concentration:
     """The concentration of an instrument's holdings, for readers of its register."""
-    row = _readable(look, asset)
+    row = _readable(context, asset)
     largest: list[tuple[int, int, bytes]] = []
     count = total = squares = 0
     after = None
-    while (page := look.read.version.scan(Table.HOLDINGS, asset, after, 5_000)) and not look.is_late:
+    while (page := context.read.version.scan(Table.HOLDINGS, asset, after, 5_000)) and not context.is_late:
         decoded = ((Holding.decode(data), key) for key, data in page)
         held = [(one.free + one.locked, one.locked, key) for one, key in decoded if one.free or one.locked]
         count, after = count + len(held), page[-1][0]
         total += sum([amount for amount, _, _ in held])
         squares += sum([amount * amount for amount, _, _ in held])
         largest = nlargest(10, largest + held)
-    lines = tuple([_holder(look, asset, key[16:], amount - locked, locked) for amount, locked, key in largest])
+    lines = tuple([_holder(context, asset, key[16:], amount - locked, locked) for amount, locked, key in largest])
     return Concentration(asset, row.decimals, total, count, squares / (total * total or 1), not page, lines)
 
 
-def _holder(look: ReadContext, asset: bytes, account: bytes, free: int, locked: int) -> Holder:
-    return Holder(account, free, locked, frozen_amount(look.read, asset, account))
+def _holder(context: ReadContext, asset: bytes, account: bytes, free: int, locked: int) -> Holder:
+    return Holder(account, free, locked, frozen_amount(context.read, asset, account))
 
 
-def _readable(look: ReadContext, asset: bytes) -> Asset:
-    row = look.asset(asset)
-    if not look.scope.may_read_asset(asset):
-        raise look.scope.refusal(f"who holds {asset_text(asset)}")
+def _readable(context: ReadContext, asset: bytes) -> Asset:
+    row = context.asset(asset)
+    if not context.scope.may_read_asset(asset):
+        raise context.scope.refusal(f"who holds {asset_text(asset)}")
     return row
 
 
-def parties(look: ReadContext, after: After = b"", limit: Limit = 100) -> Parties:
+def parties(context: ReadContext, after: After = b"", limit: Limit = 100) -> Parties:
     """The parties, in the order of their accounts. A closed network omits the investors of other firms."""
-    found, cursor = page_of_parties(look.read, after, limit)
+    found, cursor = page_of_parties(context.read, after, limit)
     return Parties(tuple([PartyLine(key, row.name, row.roles, row.lei, row.country) for key, row in found]), cursor)
 
 
-def actions(look: ReadContext, asset: AssetName) -> Actions:
+def actions(context: ReadContext, asset: AssetName) -> Actions:
     """The corporate actions of an instrument, with their amounts, dates and next steps."""
-    look.asset(asset)
-    found: Actions = look.whole(Actions, "actions_page", asset)
+    context.asset(asset)
+    found: Actions = context.whole(Actions, "actions_page", asset)
     return found
 
 

@@ -20,7 +20,7 @@ from p2pledger.primitives.responses.views import (
 )
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 
@@ -56,92 +56,92 @@ class Happenings:
     next: str
 
 
-def party(look: ReadContext, who: Account) -> PartyAnswer:
+def party(context: ReadContext, who: Account) -> PartyAnswer:
     """A party or an account, with its owner and signing policy."""
-    row, owner = look.read.books.account(who), party_of(look.read.known, who)
+    row, owner = context.read.books.account(who), party_of(context.read.known, who)
     if row is None:
         raise InvalidInput(f"there is no account {who.hex()}", code="unknown_account")
-    told = None if owner is None else look.read.books.row(Party, owner)
-    if owner is not None and told is not None:
-        told = look.scope.party_entry(owner, told)
-    words = ("", (), "", "") if told is None else (told.name, told.roles, told.lei, told.country)
-    accounts = look.read.accounts(who)
+    reported = None if owner is None else context.read.books.row(Party, owner)
+    if owner is not None and reported is not None:
+        reported = context.scope.party_entry(owner, reported)
+    words = ("", (), "", "") if reported is None else (reported.name, reported.roles, reported.lei, reported.country)
+    accounts = context.read.accounts(who)
     keys = ", ".join(f"{key.hex()}{'' if weight == 1 else f':{weight}'}" for key, weight in row.policy.keys)
-    policy = f"{row.policy.threshold} of {keys}" if look.scope.may_read(who) else ""
+    policy = f"{row.policy.threshold} of {keys}" if context.scope.may_read(who) else ""
     return PartyAnswer(who, owner or b"", *words, policy, tuple(accounts))
 
 
-def positions(look: ReadContext, who: Account) -> Positions:
+def positions(context: ReadContext, who: Account) -> Positions:
     """The holdings of a party or an account by bucket, with their encumbrances and regulatory orders."""
-    found: Positions = look.view("positions", who)
+    found: Positions = context.view("positions", who)
     return found
 
 
-def tasks(look: ReadContext, who: Account) -> Tasks:
+def tasks(context: ReadContext, who: Account) -> Tasks:
     """The tasks of a party, the most urgent first."""
-    found: Tasks = look.view("tasks", who)
+    found: Tasks = context.view("tasks", who)
     return found
 
 
-def income(look: ReadContext, who: Account) -> Income:
+def income(context: ReadContext, who: Account) -> Income:
     """The expected income of a party from unpaid corporate actions."""
-    found: Income = look.whole(Income, "income_page", who)
+    found: Income = context.whole(Income, "income_page", who)
     return found
 
 
 def obligations(
-    look: ReadContext, who: Account, after: Annotated[bytes, Blob("after", 0, PART_KEY_WIDTH)] = b""
+    context: ReadContext, who: Account, after: Annotated[bytes, Blob("after", 0, PART_KEY_WIDTH)] = b""
 ) -> Obligations:
     """The open debts of a party, then the debts to it."""
-    found: Obligations = look.view("obligations", who, after)
+    found: Obligations = context.view("obligations", who, after)
     return found
 
 
 def events(
-    look: ReadContext,
+    context: ReadContext,
     who: Account,
     asset: MaybeAsset = b"",
     after: Annotated[str, within(0, 64)] = "",
     limit: Limit = 100,
 ) -> Happenings:
     """The movements and status changes of an account, in order. With ``asset``, only the movements of that asset."""
-    look.require("the events of", who, asset)
+    context.require("the events of", who, asset)
     if asset:
-        look.asset(asset)
-    position = parse_cursor(after) if after else Position(look.past.index.base + 1)
+        context.asset(asset)
+    position = parse_cursor(after) if after else Position(context.past.index.base + 1)
     lines: list[Moved | Changed] = []
     while True:
-        page = happened(look, who, position, _EVENTS_AT_ONCE if asset else limit + 1)
+        page = happened(context, who, position, _EVENTS_AT_ONCE if asset else limit + 1)
         lines += [one for one in page if not asset or (isinstance(one, Moved) and one.asset == asset_text(asset))]
         if len(lines) > limit or not page:
             return Happenings(who, tuple(lines[:limit]), lines[limit - 1].cursor if len(lines) > limit else "")
-        if look.is_late:
+        if context.is_late:
             return Happenings(who, tuple(lines), page[-1].cursor)
         position = parse_cursor(page[-1].cursor)
 
 
-def happened(look: ReadContext, account: bytes, position: Position, limit: int) -> list[Moved | Changed]:
+def happened(context: ReadContext, account: bytes, position: Position, limit: int) -> list[Moved | Changed]:
     """Return the events of an account after a position, up to the request's height."""
     found: list[Event] = []
 
     def asset_of(asset: bytes) -> tuple[str, int]:
-        return asset_text(asset), look.decimals(asset)
+        return asset_text(asset), context.decimals(asset)
 
     def called(account: bytes) -> str:
-        return look.called(account) or account.hex()
+        return context.called(account) or account.hex()
 
-    for block in look.past.index.entries(account, position.height, position.skip, limit, explained=True):
-        if block.height > look.height:
+    for block in context.past.index.entries(account, position.height, position.skip, limit, explained=True):
+        if block.height > context.height:
             break
-        if not look.scope.may_read(account):
+        if not context.scope.may_read(account):
             block = without_cause_details(block)
-        found += events_of(account, block, look.height, called, asset_of)
+        found += events_of(account, block, context.height, called, asset_of)
     return [event for event in found if isinstance(event, Moved | Changed)]
 
 
-def orders(look: ReadContext, after: AfterReference = b"") -> OrderRecords:
+def orders(context: ReadContext, after: AfterReference = b"") -> OrderRecords:
     """Regulatory orders, with their authority, scope, dates and outcome."""
-    found: OrderRecords = look.view("order_records", after)
+    found: OrderRecords = context.view("order_records", after)
     return found
 
 

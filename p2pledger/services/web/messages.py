@@ -34,8 +34,8 @@ class Messages:
 async def refused_messages(errand: Errand, after: Offset = 0, limit: Limit = 100) -> Messages:
     """The open messages in the inbox of this node's cluster, the oldest first."""
 
-    def page(look: ReadContext) -> Messages:
-        found = exceptions(look.directory.resolve().parent.parent, look.past.genesis.network_id, look.scope)
+    def page(context: ReadContext) -> Messages:
+        found = exceptions(context.directory.resolve().parent.parent, context.past.genesis.network_id, context.scope)
         lines = [
             MessageLine(
                 one.number, one.received_ms, PurePath(one.source).name, one.account, one.tx_id, one.code, one.reason
@@ -45,7 +45,7 @@ async def refused_messages(errand: Errand, after: Offset = 0, limit: Limit = 100
         ]
         return Messages(tuple(lines[:limit]), lines[limit - 1].number if len(lines) > limit else 0)
 
-    return await errand.look(page)
+    return await errand.read_state(page)
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (do("GET", "/exceptions/messages", refused_messages, "Instructions"),)

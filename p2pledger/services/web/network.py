@@ -96,9 +96,9 @@ class NetworkAnswer:
     registers: tuple[RegisterLine, ...]
 
 
-def status(look: ReadContext) -> Status:
+def status(context: ReadContext) -> Status:
     """The status of the network and of this node."""
-    genesis, told = look.past.genesis, look.view("readers")
+    genesis, reported = context.past.genesis, context.view("readers")
     now_ms = time.time_ns() // 1_000_000
     return Status(
         genesis.name,
@@ -106,40 +106,40 @@ def status(look: ReadContext) -> Status:
         genesis.hash,
         genesis.engine,
         genesis.profile,
-        look.node,
+        context.node,
         __version__,
-        look.past.finals.newest_height(),
+        context.past.finals.newest_height(),
         now_ms,
-        told.is_closed,
-        told.all_because,
-        look.scope.name,
-        now_ms + clocks_ahead_ms(look.directory),
-        look.scope.is_guest,
+        reported.is_closed,
+        reported.all_because,
+        context.scope.name,
+        now_ms + clocks_ahead_ms(context.directory),
+        context.scope.is_guest,
     )
 
 
-def network(look: ReadContext) -> NetworkAnswer:
+def network(context: ReadContext) -> NetworkAnswer:
     """The engine, parameters and registers of the network."""
-    genesis = look.past.genesis
-    values = parameters_in_force(look.read.version).values_by_name()
+    genesis = context.past.genesis
+    values = parameters_in_force(context.read.version).values_by_name()
     registers = [
         RegisterLine(code.rstrip(b"\0").decode(), row.depository, row.name)
-        for code, row in look.read.books.rows(Register)
+        for code, row in context.read.books.rows(Register)
     ]
-    words = genesis.engine, genesis.profile, look.read.block.rules_version
+    words = genesis.engine, genesis.profile, context.read.block.rules_version
     return NetworkAnswer(genesis.name, genesis.network_id, genesis.time_ms, *words, values, tuple(registers))
 
 
-def validators(look: ReadContext) -> ValidatorsAnswer:
+def validators(context: ReadContext) -> ValidatorsAnswer:
     """The validator sets, by epoch."""
-    books, spec = look.read.books, look.read.block.spec
+    books, spec = context.read.books, context.read.block.spec
     guilty = {key[:32] for key, _ in books.rows(EvidenceRow)}
     sets = []
     for key, row in books.rows(ValidatorsRow):
         found = row.validators(int.from_bytes(key, "big"))
         seats = tuple([Seat(one.name, one.key, one.weight, one.key in guilty) for one in found.members])
         sets.append(SeatedFrom(found.epoch, found.quorum, found.total_weight, seats))
-    return ValidatorsAnswer(spec.epoch_of(look.height), spec.parameters.epoch_blocks, tuple(sets))
+    return ValidatorsAnswer(spec.epoch_of(context.height), spec.parameters.epoch_blocks, tuple(sets))
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +156,7 @@ class NodeHealth:
 
 async def node_health(errand: Errand) -> NodeHealth:
     """The present health and latencies of this node, and the validators that are slow or unheard."""
-    node = await errand.look(lambda look: look.node)
+    node = await errand.read_state(lambda context: context.node)
     is_ok, state = await errand.desk.health()
     if (report := errand.desk.last_report) is None:
         return NodeHealth(node, is_ok, state, ())

@@ -96,7 +96,7 @@ class Shelf:
             return past.finals.newest_durable_height()
         return 0
 
-    def look(
+    def context_for(
         self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False, limit: AccessLimit = NO_LIMIT
     ) -> ReadContext:
         """Return the read context of a token or an anonymous reader. InvalidInput ``late_token`` or ``no_member``."""

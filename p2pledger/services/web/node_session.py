@@ -33,9 +33,9 @@ from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.web.node_clients import Drafter, Relay
 from p2pledger.services.web.problems import Problematic
-from p2pledger.services.web.validator_proofs import Turns
+from p2pledger.services.web.validator_proofs import ValidatorSetProofs
 
-_PATIENCE_S: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 """How long a request waits for an unreachable node."""
 _PAUSE_S: Final = 1.0
 _HEALTH_S: Final = 1.0
@@ -75,7 +75,7 @@ class Desk:
         self._tried = trio.Event()
         self.long_work = trio.CapacityLimiter(2)
         """Limits the concurrent requests that need many queries to the node."""
-        self.turns = Turns()
+        self.turns = ValidatorSetProofs()
         self._waiting = self._waiting_bytes = 0
         self._guest_bytes: Counter[bytes] = Counter()
         self._answered_height = 0
@@ -84,7 +84,7 @@ class Desk:
         self._times_lost = 0
         """The session's count of lost connections when the cached block and height were last confirmed."""
         self._index: IndexClient | None = None
-        self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
+        self._fault: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
 
     async def run(self) -> None:
         """Keep the session with the node open until cancelled."""
@@ -106,7 +106,7 @@ class Desk:
                     await trio.sleep_forever()
             except (CannotConnect, NodeRefused, ValueError) as error:
                 if isinstance(error, P2PLedgerError):
-                    self._trouble = error
+                    self._fault = error
             self._tried.set()
             await trio.sleep(_PAUSE_S)
 
@@ -124,14 +124,14 @@ class Desk:
         """Return the connected client. Raises CannotConnect if the node is unreachable."""
         if self._client is not None and self._client.is_connected and self._client.times_lost == self._times_lost:
             return self._client
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_TIMEOUT_S):
             await self._found.wait()
             assert self._client is not None
             await self._client.reconnect()  # which does nothing where the session is open
             await self._notice_restore()
             return self._client
         if self._client is None:
-            raise self._trouble
+            raise self._fault
         raise CannotConnect(
             "the node does not answer", why=self._client.unreachable_reason, hint="Try again in a second"
         )
@@ -142,7 +142,7 @@ class Desk:
         async with self._asking_health:
             if self._health_s < asked_s - _HEALTH_S:
                 self._health, self.unheard, self.last_report = (False, NO_ANSWER), (), None
-                with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
+                with trio.move_on_after(_TIMEOUT_S), suppress(P2PLedgerError):
                     health = self.last_report = await health_of(await self.client())
                     self._health, self.unheard = (health.is_healthy, health.state), health.unheard
                 self._health_s = trio.current_time()

@@ -137,7 +137,7 @@ _CONSISTENCY_PARAMETERS = (
 
 
 def _operation(one: Resource) -> dict[str, Any]:
-    told: dict[str, Any] = {
+    values: dict[str, Any] = {
         "operationId": one.name,
         "summary": one.summary,
         "tags": [one.tag],
@@ -149,13 +149,13 @@ def _operation(one: Resource) -> dict[str, Any]:
     }
     if one.takes:
         bodies = {JSON: _TRANSACTIONS} if one.respond is submit_many else _BODIES
-        told["requestBody"] = {"required": True, "content": {kind: {"schema": bodies[kind]} for kind in one.takes}}
+        values["requestBody"] = {"required": True, "content": {kind: {"schema": bodies[kind]} for kind in one.takes}}
     if not one.is_errand:
-        told["parameters"] += [_AT_PARAMETER]
-        told["responses"]["304"] = {"description": "Not modified."}
+        values["parameters"] += [_AT_PARAMETER]
+        values["responses"]["304"] = {"description": "Not modified."}
     if one.method == "GET":
-        told["parameters"] += _CONSISTENCY_PARAMETERS
-    return told
+        values["parameters"] += _CONSISTENCY_PARAMETERS
+    return values
 
 
 def _content(one: Resource) -> Schema:
@@ -180,14 +180,14 @@ def _content(one: Resource) -> Schema:
 
 def _parameter(resource: Resource, one: Field) -> dict[str, Any]:
     in_path = resource.is_in_path(one)
-    told: dict[str, Any] = {
+    values: dict[str, Any] = {
         "name": one.name,
         "in": "path" if in_path else "query",
         "description": describe_expected(one),
     }
     if in_path or one.name not in resource.defaults:
-        told["required"] = True
-    return {**told, "schema": _schema(one)}
+        values["required"] = True
+    return {**values, "schema": _schema(one)}
 
 
 def _schema(one: Field) -> Schema:

@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramLine, ProgramRun, ProgramRuns
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Resource, read
 
@@ -74,10 +74,10 @@ class ProgramCalls:
     next: str
 
 
-def program(look: ReadContext, program: Account) -> ProgramDetail:
+def program(context: ReadContext, program: Account) -> ProgramDetail:
     """A program with its state, its functions and its published source."""
-    line: ProgramLine = look.view("program", program)
-    active = _last_active(look, line)
+    line: ProgramLine = context.view("program", program)
+    active = _last_active(context, line)
     coder, state = _coder(active, program), []
     getters = coder.interface.getters[:MAX_GETTERS]
     for getter, run in _call_getters(active, program, getters):
@@ -88,60 +88,60 @@ def program(look: ReadContext, program: Account) -> ProgramDetail:
 
 
 def program_calls(
-    look: ReadContext,
+    context: ReadContext,
     program: Account,
     after: Annotated[str, within(0, 24)] = "",
     limit: Annotated[int, within(1, 100)] = 25,
 ) -> ProgramCalls:
     """The deployment, calls and wake-ups of a program with their events, the newest first."""
-    coder = _coder(_last_active(look, look.view("program", program)), program)
+    coder = _coder(_last_active(context, context.view("program", program)), program)
     try:
         arguments = program, b"", True, limit, bytes.fromhex(after)
     except ValueError:
         raise InvalidInput("this is not a cursor", where="parameter after", code="bad_field") from None
     with refusals():
-        page = unpack(ProgramRuns, look.past.view_at("program_runs", arguments, look.height, look.scope)[1])
+        page = unpack(ProgramRuns, context.past.view_at("program_runs", arguments, context.height, context.scope)[1])
     lines = []
     for each in page.lines:
-        run, told = each.run, to_run(each, program, coder)
+        run, reported = each.run, to_run(each, program, coder)
         line = coder.interface.line_at(run.pc, in_constructor=run.kind == "deploy") if run.failure else 0
-        place = told.id, each.height, each.time_ms, each.transaction
-        ending = run.gas_used, told.failure, line, tuple(map(str, told.events))
-        result = "" if told.result is None else value_text(told.result)
-        lines.append(CallLine(*place, run.kind, run.caller, told.call, *ending, result))
+        place = reported.id, each.height, each.time_ms, each.transaction
+        ending = run.gas_used, reported.failure, line, tuple(map(str, reported.events))
+        result = "" if reported.result is None else value_text(reported.result)
+        lines.append(CallLine(*place, run.kind, run.caller, reported.call, *ending, result))
     return ProgramCalls(tuple(lines), page.next.hex())
 
 
-def _last_active(look: ReadContext, line: ProgramLine) -> ReadContext:
+def _last_active(context: ReadContext, line: ProgramLine) -> ReadContext:
     """Return the context of a program's last active height, since a finished one's storage and files are deleted."""
     if not line.heir:
-        return look
-    heights = range(max(line.deployed_height, look.past.index.base), look.height + 1)
-    count = bisect_left(heights, True, key=lambda height: bool(look.at(height).view("program", line.program).heir))
-    return look.at(heights[count - 1]) if count else look
+        return context
+    heights = range(max(line.deployed_height, context.past.index.base), context.height + 1)
+    count = bisect_left(heights, True, key=lambda height: bool(context.at(height).view("program", line.program).heir))
+    return context.at(heights[count - 1]) if count else context
 
 
-def _file(look: ReadContext, program: bytes, name: str) -> bytes:
+def _file(context: ReadContext, program: bytes, name: str) -> bytes:
     with suppress(InvalidInput):
-        return bytes(look.view("program_file", program, name).content)
+        return bytes(context.view("program_file", program, name).content)
     return b""
 
 
 def _call_getters(
-    look: ReadContext, program: bytes, getters: Iterable[AbiEntry]
+    context: ReadContext, program: bytes, getters: Iterable[AbiEntry]
 ) -> Iterator[tuple[AbiEntry, ProgramRun]]:
     """Yield the getters that return, with their runs.
 
     Costly getters are cut short, so that they cannot hide the source. A busy machine alone must not omit any: amounts
     would lose their assets and decimals.
     """
-    caller = b"" if look.scope.may_read(program) else min(look.scope.parties(), default=b"")
+    caller = b"" if context.scope.may_read(program) else min(context.scope.parties(), default=b"")
     gas_used = 0
     for getter in getters:
-        if look.is_late and gas_used > _MAX_ORDINARY_GAS:
+        if context.is_late and gas_used > _MAX_ORDINARY_GAS:
             return
         try:
-            run: ProgramRun = look.view("program_read", program, caller, getter.selector, 0)
+            run: ProgramRun = context.view("program_read", program, caller, getter.selector, 0)
         except InvalidInput:
             continue
         gas_used += run.gas_used
@@ -149,11 +149,11 @@ def _call_getters(
             yield getter, run
 
 
-def _coder(look: ReadContext, program: bytes) -> AbiCoder:
-    interface = parse_interface(_file(look, program, "abi"))
-    runs = _call_getters(look, program, interface.asset_getters[:MAX_GETTERS])
+def _coder(context: ReadContext, program: bytes) -> AbiCoder:
+    interface = parse_interface(_file(context, program, "abi"))
+    runs = _call_getters(context, program, interface.asset_getters[:MAX_GETTERS])
     assets = {getter.name: asset_from_output(run) for getter, run in runs}
-    return AbiCoder(interface, look.names, assets, accounts_at=partial(accounts_at, look.read.books))
+    return AbiCoder(interface, context.names, assets, accounts_at=partial(accounts_at, context.read.books))
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (

@@ -17,7 +17,7 @@ from p2pledger.oversight.reports.trail.rows import RetiredLine, retired_lines
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.schema.field_types import Account, AssetName
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.chain import BlockName, height_named
 from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Resource, do, read
@@ -25,45 +25,47 @@ from p2pledger.services.web.searching import instruction_named
 from p2pledger.services.web.services import Errand, File
 
 RecordName = Annotated[str, within(1, 160)]
-_MOST_HEADERS: Final = 1_000
+_MAX_HEADERS: Final = 1_000
 """The maximum number of descendants that are searched for a finalisation certificate."""
 
 
 async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
     """A proof of an account's holding, verifiable with the genesis hash."""
 
-    def allow(look: ReadContext) -> None:
-        look.require("the holdings of", who, asset)
-        look.asset(asset)
+    def allow(context: ReadContext) -> None:
+        context.require("the holdings of", who, asset)
+        context.asset(asset)
 
-    await errand.look(allow)
+    await errand.read_state(allow)
     client, genesis = await errand.desk.client(), errand.desk.genesis
     turns: tuple[ValidatorSetProof, ...] = ()
     if genesis.engine == "simplex":  # The next epoch may begin before the node has answered.
         soon = (await client.status()).final_height + genesis.parameters.epoch_blocks // 2
-        turns = await errand.look(lambda look: errand.desk.turns.up_to(look, look.read.block.spec.epoch_of(soon)))
+        turns = await errand.read_state(
+            lambda context: errand.desk.turns.up_to(context, context.read.block.spec.epoch_of(soon))
+        )
     try:
         data = await fetch_holding_proof(client, genesis, who, asset, turns)
         # An idle network never certifies its last state, but an earlier one with the same rows is as good.
-        if errand.required_height and not await errand.look(partial(_has_proved_rows, data)):
+        if errand.required_height and not await errand.read_state(partial(_has_proved_rows, data)):
             data = await fetch_holding_proof(client, genesis, who, asset, turns, least_height=errand.required_height)
     except PeerFault as fault:
         raise InvalidInput(str(fault), code=fault.code) from None
     shown = [proved_keys(row) for row in HoldingProof.decode(data).rows]
-    await errand.look(lambda look: look.scope.require_proofs(shown))  # The node gave them to its operator.
+    await errand.read_state(lambda context: context.scope.require_proofs(shown))  # The node gave them to its operator.
     return File(f"{who.hex()[:16]}.proof", data)
 
 
-def _has_proved_rows(data: bytes, look: ReadContext) -> bool:
+def _has_proved_rows(data: bytes, context: ReadContext) -> bool:
     root = check_holding(data).finality.header.parent_state_root
     rows = [verify(root, row) for row in HoldingProof.decode(data).rows]
-    return all(look.read.version.get(table, key) == value for table, key, value in rows)
+    return all(context.read.version.get(table, key) == value for table, key, value in rows)
 
 
 async def block_proof(errand: Errand, block: BlockName) -> File:
     """A proof that a block is final, verifiable with the genesis hash (simplex)."""
     genesis = errand.desk.genesis
-    height = await errand.look(lambda look: height_named(look, block))
+    height = await errand.read_state(lambda context: height_named(context, block))
     if genesis.engine != "simplex" or not height:
         why = (
             "the genesis block is agreed on, not signed by validators"
@@ -73,12 +75,12 @@ async def block_proof(errand: Errand, block: BlockName) -> File:
         raise InvalidInput("this block has no finality proof", why=why, code="wrong_engine")
     client, headers = await errand.desk.client(), list[bytes]()
     newest = (await client.status()).final_height
-    for above in range(height, min(newest, height + _MOST_HEADERS) + 1):
+    for above in range(height, min(newest, height + _MAX_HEADERS) + 1):
         answer = await client.block(above)
         header = Block.decode(answer.block).header
         headers.append(header.encode())
         if answer.finalisation:
-            turns = await errand.look(partial(errand.desk.turns.up_to, epoch=header.epoch))
+            turns = await errand.read_state(partial(errand.desk.turns.up_to, epoch=header.epoch))
             data = FinalityProof(genesis.encode(), turns, tuple(headers), answer.finalisation).encode()
             check_finality(data, genesis.hash)
             return File(f"block-{height}.final", data)
@@ -93,21 +95,23 @@ class RecordAnswer:
     signers: tuple[str, ...]
 
 
-def record(look: ReadContext, record: RecordName) -> RecordAnswer:
+def record(context: ReadContext, record: RecordName) -> RecordAnswer:
     """A record of any kind that has retired from the state, by its identifier; an instruction also by its reference."""
-    found = check_record(_proof(look, record), look.past.genesis.hash)
-    return RecordAnswer(tuple(retired_lines(found, look.scope.known(look.read.version))), found.finality.signers)
+    found = check_record(_proof(context, record), context.past.genesis.hash)
+    return RecordAnswer(tuple(retired_lines(found, context.scope.known(context.read.version))), found.finality.signers)
 
 
 async def record_proof(errand: Errand, record: RecordName) -> File:
     """A proof of a retired record, verifiable with the genesis hash (simplex)."""
-    return File("record.proof", await errand.look(lambda look: _proof(look, record)))
+    return File("record.proof", await errand.read_state(lambda context: _proof(context, record)))
 
 
-def _proof(look: ReadContext, name: str) -> bytes:
-    identifier = bytes.fromhex(name) if re.fullmatch("([0-9a-fA-F]{2}){32,80}", name) else instruction_named(look, name)
+def _proof(context: ReadContext, name: str) -> bytes:
+    identifier = (
+        bytes.fromhex(name) if re.fullmatch("([0-9a-fA-F]{2}){32,80}", name) else instruction_named(context, name)
+    )
     with refusals():
-        return proof_of_record(look.past, look.scope, identifier)
+        return proof_of_record(context.past, context.scope, identifier)
 
 
 _TAG: Final = "Proofs"

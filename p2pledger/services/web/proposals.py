@@ -8,7 +8,7 @@ from p2pledger.client.api.preparing.proposals import change_to_table, option_nam
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.changes import SetVotingRule
 from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement, VoterLine
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.chain import OperationLine
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Offset, Resource, read
@@ -39,18 +39,18 @@ class ProposalDetail:
     winner: int
 
 
-def proposals(look: ReadContext, after: Offset = 0) -> Proposals:
+def proposals(context: ReadContext, after: Offset = 0) -> Proposals:
     """Proposals and decrees, the oldest first."""
-    found: Proposals = look.view("proposals", after)
+    found: Proposals = context.view("proposals", after)
     return found
 
 
-def proposal(look: ReadContext, number: Annotated[int, within(1, 2**32)]) -> ProposalDetail:
+def proposal(context: ReadContext, number: Annotated[int, within(1, 2**32)]) -> ProposalDetail:
     """One proposal or decree, with its changes, voting rules, votes and time lock."""
-    found: ProposalStatement = look.view("proposal", number, b"")
+    found: ProposalStatement = context.view("proposal", number, b"")
 
     def change(data: bytes) -> OperationLine:
-        fields = change_to_table(data, look.names)
+        fields = change_to_table(data, context.names)
         return OperationLine(str(fields.pop("do")), fields)
 
     changes = [(), *(tuple(map(change, option.changes)) for option in found.options)]

@@ -37,7 +37,7 @@ _NUMBER: Final = r"^-?[0-9]+(\.[0-9]+)?$"
 _HEX: Final[Schema] = {"type": "string"}
 
 
-class Telling(Protocol):
+class NameSource(Protocol):
     """A source of the names and decimals that a record does not contain."""
 
     def called(self, account: bytes) -> str:
@@ -65,9 +65,9 @@ class _NoNames:
         raise LookupError("formatting an amount needs a ledger state, to look up the asset's decimals")
 
 
-NO_NAMES: Final[Telling] = _NoNames()
-"""A ``Telling`` that knows no names, for records that are written without a state."""
-_Write: TypeAlias = Callable[[Any, Telling, int], Any]
+NO_NAMES: Final[NameSource] = _NoNames()
+"""A ``NameSource`` that knows no names, for records that are written without a state."""
+_Write: TypeAlias = Callable[[Any, NameSource, int], Any]
 """A function that converts a value to JSON, given the source of names and the decimals that apply to amounts."""
 
 
@@ -77,9 +77,9 @@ class _Shape:
     write: _Write
 
 
-def json_of(record: Any, telling: Telling) -> dict[str, Any]:
+def json_of(record: Any, name_source: NameSource) -> dict[str, Any]:
     """Return a record as a JSON object."""
-    written: dict[str, Any] = _record(type(record), False).write(record, telling, 0)
+    written: dict[str, Any] = _record(type(record), False).write(record, name_source, 0)
     return written
 
 
@@ -157,18 +157,18 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
         writers.append((field.name, name, may_be_named, shape.write))
         of_asset = of_asset or (field.name == "asset" and not is_scoped)
 
-    def write(record: Any, telling: Telling, decimals: int) -> dict[str, Any]:
-        told: dict[str, Any] = {}
+    def write(record: Any, name_source: NameSource, decimals: int) -> dict[str, Any]:
+        values: dict[str, Any] = {}
         for attribute, name, is_named, written in writers:
             value = getattr(record, attribute)
             if attribute.endswith("decimals"):
                 decimals = value
             elif of_asset and attribute == "asset" and value and type(value) is bytes:  # Events name it by a text.
-                decimals = telling.decimals(value)
-            told[name] = written(value, telling, decimals)
+                decimals = name_source.decimals(value)
+            values[name] = written(value, name_source, decimals)
             if is_named and value:
-                _name_beside(told, name, value, telling)
-        return told
+                _name_beside(values, name, value, name_source)
+        return values
 
     schema = {"type": "object", "properties": {**named, **properties}, "required": list(properties)}
     if kind.__doc__ and not kind.__doc__.startswith(f"{kind.__name__}("):
@@ -176,19 +176,19 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
     return _Shape(schema, write)
 
 
-def _name_beside(told: dict[str, Any], name: str, value: Any, telling: Telling) -> None:
+def _name_beside(reported: dict[str, Any], name: str, value: Any, name_source: NameSource) -> None:
     """Add the ``_name``, ``_owner`` or ``_names`` field for a value. A record's own field of that name overrides it."""
     if type(value) is bytes:
-        if len(value) in (16, 32) and (called := telling.called(value)):
-            told.setdefault(f"{name}_name", called)
+        if len(value) in (16, 32) and (called := name_source.called(value)):
+            reported.setdefault(f"{name}_name", called)
             if len(value) == 32 and (label := party_label(called)) != called:
-                told.setdefault(f"{name}_label", label)
-        elif len(value) == 32 and (owner := telling.owner_name(value)):
-            told.setdefault(f"{name}_owner", owner)
-            if label := telling.sub_account_label(value):
-                told.setdefault(f"{name}_label", label)
-    elif any(names := [telling.called(one) if len(one) == 32 else "" for one in value]):
-        told.setdefault(f"{name}_names", names)
+                reported.setdefault(f"{name}_label", label)
+        elif len(value) == 32 and (owner := name_source.owner_name(value)):
+            reported.setdefault(f"{name}_owner", owner)
+            if label := name_source.sub_account_label(value):
+                reported.setdefault(f"{name}_label", label)
+    elif any(names := [name_source.called(one) if len(one) == 32 else "" for one in value]):
+        reported.setdefault(f"{name}_names", names)
 
 
 def _json_name(name: str, hint: Any) -> str:
@@ -206,37 +206,39 @@ def _shape(hint: Any, name: str, scoped: bool) -> _Shape:
         item = _shape(inside[0], name, scoped)
         return _Shape(
             {"anyOf": [item.schema, {"type": "null"}]},
-            lambda value, telling, decimals: None if value is None else item.write(value, telling, decimals),
+            lambda value, name_source, decimals: None if value is None else item.write(value, name_source, decimals),
         )
     if origin is tuple and inside[-1] is Ellipsis:
         item = _shape(inside[0], name, scoped)
         return _Shape(
             {"type": "array", "items": item.schema},
-            lambda value, telling, decimals: [item.write(one, telling, decimals) for one in value],
+            lambda value, name_source, decimals: [item.write(one, name_source, decimals) for one in value],
         )
     if origin is tuple:
         row = [_shape(one, name, scoped) for one in inside]
         return _Shape(
             {"type": "array", "prefixItems": [one.schema for one in row], "minItems": len(row), "maxItems": len(row)},
-            lambda value, telling, decimals: [
-                one.write(part, telling, decimals) for one, part in zip(row, value, strict=True)
+            lambda value, name_source, decimals: [
+                one.write(part, name_source, decimals) for one, part in zip(row, value, strict=True)
             ],
         )
     if origin is not None and issubclass(origin, Mapping):
         item = _shape(inside[1], name, scoped)
         return _Shape(
             {"type": "object", "additionalProperties": item.schema},
-            lambda value, telling, decimals: {key: item.write(one, telling, decimals) for key, one in value.items()},
+            lambda value, name_source, decimals: {
+                key: item.write(one, name_source, decimals) for key, one in value.items()
+            },
         )
     if is_dataclass(hint) and isinstance(hint, type):
         # Resolved at write time, because a record may contain its own type.
         return _Shape(
             {"$ref": _REFERENCE + _named(hint, scoped)},
-            lambda value, telling, decimals: _record(hint, scoped).write(value, telling, decimals),
+            lambda value, name_source, decimals: _record(hint, scoped).write(value, name_source, decimals),
         )
     if isinstance(hint, type) and issubclass(hint, Enum):
         members = [member.name.lower() for member in hint]
-        return _Shape({"type": "string", "enum": members}, lambda value, telling, decimals: value.name.lower())
+        return _Shape({"type": "string", "enum": members}, lambda value, name_source, decimals: value.name.lower())
     return _plain(hint, name, scoped)
 
 
@@ -252,32 +254,32 @@ def _one_of(kinds: tuple[Any, ...], scoped: bool) -> _Shape:
     ]
     return _Shape(
         {"anyOf": schemas},
-        lambda value, telling, decimals: {
+        lambda value, name_source, decimals: {
             "event": type(value).__name__.lower(),
-            **_record(type(value), scoped).write(value, telling, decimals),
+            **_record(type(value), scoped).write(value, name_source, decimals),
         },
     )
 
 
 def _plain(hint: Any, name: str, scoped: bool) -> _Shape:
     if hint is bytes:
-        return _Shape(_HEX, lambda value, telling, decimals: to_json_value(value))
+        return _Shape(_HEX, lambda value, name_source, decimals: to_json_value(value))
     if hint is int and name.endswith("_ms"):
-        return _Shape(_TIME, lambda value, telling, decimals: moment(value))
+        return _Shape(_TIME, lambda value, name_source, decimals: moment(value))
     if hint is int and name.endswith("day"):
         return _Shape(
             {"type": ["string", "null"], "format": "date"},
-            lambda value, telling, decimals: day_text(value) if value else None,
+            lambda value, name_source, decimals: day_text(value) if value else None,
         )
     if hint is int and scoped and not name.endswith("decimals") and name not in _COUNTS:
         return _Shape(
             {"type": "string", "pattern": _NUMBER},
-            lambda value, telling, decimals: f"{amount_of(value, decimals):f}",
+            lambda value, name_source, decimals: f"{amount_of(value, decimals):f}",
         )
     if hint is Decimal:
-        return _Shape({"type": "string", "pattern": _NUMBER}, lambda value, telling, decimals: f"{value:f}")
+        return _Shape({"type": "string", "pattern": _NUMBER}, lambda value, name_source, decimals: f"{value:f}")
     kinds = {int: "integer", float: "number", str: "string", bool: "boolean"}
-    return _Shape({"type": kinds[hint]} if hint in kinds else {}, lambda value, telling, decimals: value)
+    return _Shape({"type": kinds[hint]} if hint in kinds else {}, lambda value, name_source, decimals: value)
 
 
 def moment(time_ms: int) -> str | None:

@@ -28,7 +28,7 @@ from p2pledger.oversight.reports.venues import VenueTimes, venue_times
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, within
 from p2pledger.services.iso20022.financing import financing_test
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Offset, Resource, page_of, read
@@ -85,16 +85,16 @@ class TransactionReport:
     next: str
 
 
-def _before(look: ReadContext, first: str) -> int:
-    return period_of(look.past, first)[0]
+def _before(context: ReadContext, first: str) -> int:
+    return period_of(context.past, first)[0]
 
 
-def _assets(look: ReadContext, text: str) -> bytes:
-    return find_assets(look.read.books, text) if text else b""
+def _assets(context: ReadContext, text: str) -> bytes:
+    return find_assets(context.read.books, text) if text else b""
 
 
 def feed(
-    look: ReadContext,
+    context: ReadContext,
     asset: Word = "",
     venue: MaybeAccount = b"",
     party: MaybeAccount = b"",
@@ -103,40 +103,42 @@ def feed(
     limit: Limit = 100,
 ) -> Feed:
     """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register."""
-    cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{look.height}-0")
+    cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{context.height}-0")
     if cursor is None:
         raise InvalidInput(
             f"{after!r} is not a cursor", hint="Use the value of 'next' from the previous page", code="bad_cursor"
         )
-    top, seen = min(int(cursor[1]), look.height), int(cursor[2])
-    wanted = {"asset": _assets(look, asset), "venue": venue, "party": party}
-    found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, has_labels=True, **wanted)
+    top, seen = min(int(cursor[1]), context.height), int(cursor[2])
+    wanted = {"asset": _assets(context, asset), "venue": venue, "party": party}
+    found = trades(
+        context.past, context.reading(top), _before(context, first), newest_first=True, has_labels=True, **wanted
+    )
     numbered = (pair for _, those in groupby(found, lambda trade: trade.height) for pair in enumerate(those))
     page = list(islice((pair for pair in numbered if pair[1].height < top or pair[0] >= seen), limit + 1))
     further = f"{page[-1][1].height}-{page[-1][0]}" if len(page) > limit else ""
     return Feed(tuple([trade for _, trade in page[:limit] if isinstance(trade, LabelledTrade)]), further)
 
 
-def venues_report(look: ReadContext, first: Word = "") -> Venues:
+def venues_report(context: ReadContext, first: Word = "") -> Venues:
     """The settlement latency of each venue's instructions."""
-    return Venues(venue_times(look.past, look.read, _before(look, first)))
+    return Venues(venue_times(context.past, context.read, _before(context, first)))
 
 
-def fails_report(look: ReadContext, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
+def fails_report(context: ReadContext, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
     """Settlement fails by count, value, party, reason and age. With ``first``, also those that have ended since."""
-    found = fails(look.past, look.read, _before(look, first) if first else None)
+    found = fails(context.past, context.read, _before(context, first) if first else None)
     return Fails(grouped(found), *page_of(found, after, limit))
 
 
 def exposure_report(
-    look: ReadContext, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
+    context: ReadContext, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
 ) -> Exposures:
     """The exposures between parties, by asset."""
-    return Exposures(*page_of(exposures(look.read, party=party, asset=_assets(look, asset)), after, limit))
+    return Exposures(*page_of(exposures(context.read, party=party, asset=_assets(context, asset)), after, limit))
 
 
 def valued_exposure_report(
-    look: ReadContext,
+    context: ReadContext,
     money: Word,
     publisher: Annotated[str, within(0, 200)] = "",
     grouping: Word = "party",
@@ -146,22 +148,22 @@ def valued_exposure_report(
     limit: Limit = 100,
 ) -> ValuedExposures:
     """The exposures in one money at a publisher's prices, by ``party``, or by ``direct`` or ``ultimate`` parent."""
-    unit, whose = _assets(look, money), [find_party(look.read.books, publisher)] if publisher else []
-    lines = exposures(look.read, party=party)
-    found = valued_exposure(look.read, lines, unit, publishers=whose, max_age_days=max_age, grouping=grouping)
+    unit, whose = _assets(context, money), [find_party(context.read.books, publisher)] if publisher else []
+    lines = exposures(context.read, party=party)
+    found = valued_exposure(context.read, lines, unit, publishers=whose, max_age_days=max_age, grouping=grouping)
     page, further = page_of(found.lines, after, limit)
     graph, drawn = exposure_svg(found), len(drawn_lines(found))
     return ValuedExposures(page, further, found.inside, found.members, found.prices, graph, drawn)
 
 
 def transactions_report(
-    look: ReadContext, party: MaybeAccount = b"", first: Word = "", after: Word = "", limit: Limit = 100
+    context: ReadContext, party: MaybeAccount = b"", first: Word = "", after: Word = "", limit: Limit = 100
 ) -> TransactionReport:
     """The ledger's part of a regulator's transaction report (MiFIR RTS 22), the newest trade first."""
-    page = feed(look, party=party, first=first, after=after, limit=limit)
-    with financing_test(look.directory.resolve().parent.parent, look.past.genesis.network_id) as is_financing:
-        settled = without_financing(look.past, look.read, page.lines, is_financing)
-        return TransactionReport(FIELDS, tuple(transaction_report(look.read, settled, party=party)), page.next)
+    page = feed(context, party=party, first=first, after=after, limit=limit)
+    with financing_test(context.directory.resolve().parent.parent, context.past.genesis.network_id) as is_financing:
+        settled = without_financing(context.past, context.read, page.lines, is_financing)
+        return TransactionReport(FIELDS, tuple(transaction_report(context.read, settled, party=party)), page.next)
 
 
 _TAG: Final = "Reports"

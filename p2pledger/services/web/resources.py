@@ -27,7 +27,7 @@ from p2pledger.primitives.notation.parser import parse_field
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.fields import Blob, Digest, Field, Number, PublicKey, Signature, Switch, Text
-from p2pledger.primitives.schema.forms import OPTIONAL, SchemaFields, schema_of, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, SchemaFields, schema_of, within
 from p2pledger.services.web.read_context import ReadContext
 
 BYTES: Final = "application/octet-stream"
@@ -85,10 +85,10 @@ class Resource:
     def is_in_path(self, parameter: Field) -> bool:
         return f"{{{parameter.name}}}" in self.path
 
-    def values(self, look: ReadContext | None, given: Mapping[str, str]) -> dict[str, Any]:
+    def values(self, context: ReadContext | None, given: Mapping[str, str]) -> dict[str, Any]:
         """Parse the request's parameters. Raises InvalidInput, naming the invalid parameter.
 
-        ``look`` resolves names. It may be None unless ``needs_names`` is true.
+        ``context`` resolves names. It may be None unless ``needs_names`` is true.
         """
         known = [one.name for one in self.form]
         for name in given:
@@ -102,7 +102,7 @@ class Resource:
             if one.name in given and (given[one.name] or one.name not in self.defaults):
                 try:
                     text = given[one.name]
-                    values[one.name] = parse_field(one, text, Names()) if look is None else look.value(one, text)
+                    values[one.name] = parse_field(one, text, Names()) if context is None else context.value(one, text)
                 except InvalidInput as error:
                     error.where = f"parameter {one.name}"
                     raise
@@ -115,7 +115,7 @@ def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
     """Return the resource of a handler. The handler's docstring is its summary."""
     hints = get_type_hints(respond, include_extras=True)
     parameters = list(signature(respond).parameters.values())[1:]
-    asked = make_dataclass(
+    requested = make_dataclass(
         respond.__name__,
         [
             (one.name, hints[one.name], field(default=one.default))
@@ -125,7 +125,9 @@ def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
         ],
     )
     name = respond.__name__.strip("_")
-    return Resource(path, name, _summary(respond), schema_of(asked), defaults_of(asked), hints["return"], respond, tag)
+    return Resource(
+        path, name, _summary(respond), schema_of(requested), defaults_of(requested), hints["return"], respond, tag
+    )
 
 
 def do(method: str, path: str, respond: Callable[..., Any], tag: str, *takes: str) -> Resource:
@@ -158,8 +160,8 @@ def views() -> Iterator[Resource]:
         form = ARGUMENTS[name]
         defaults = {one.name: _default(one) for one in form if _default(one) is not None}
 
-        def answer(look: ReadContext, _name: str = name, _form: SchemaFields = form, **values: Any) -> Any:
-            return look.view(_name, *(values[one.name] for one in _form))
+        def answer(context: ReadContext, _name: str = name, _form: SchemaFields = form, **values: Any) -> Any:
+            return context.view(_name, *(values[one.name] for one in _form))
 
         kind = get_type_hints(respond)["return"]
         yield Resource(f"/views/{name}", f"views.{name}", _summary(respond), form, defaults, kind, answer, "Views")

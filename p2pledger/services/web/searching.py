@@ -22,13 +22,13 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.responses.views import InstructionLine
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
 _MOST: Final = 20
 """The maximum number of results."""
-_MOST_COMPARED: Final = 20_000
+_MAX_COMPARED: Final = 20_000
 """The maximum number of names, and of references, that are compared for a suggestion."""
 
 
@@ -56,77 +56,81 @@ class SearchAnswer:
     suggestions: tuple[Found, ...]
 
 
-def search(look: ReadContext, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
+def search(context: ReadContext, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
     """Find instruments, markets, books and parties by part of their name, and other records by reference, by
     identifier, or by its first 8 digits or more. An instruction needs only 4."""
     wanted = text.strip() or text
-    lines = list({(one.kind, one.id, one.at): one for one in islice(_found(look, wanted), _MOST)}.values())
-    return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
+    lines = list({(one.kind, one.id, one.at): one for one in islice(_found(context, wanted), _MOST)}.values())
+    return SearchAnswer(tuple(lines), () if lines else tuple(_near(context, wanted)))
 
 
-def _found(look: ReadContext, text: str) -> Iterator[Found]:
-    if re.fullmatch("[0-9]{1,18}", text) and int(text) <= look.height:
-        yield _block(look, int(text))
+def _found(context: ReadContext, text: str) -> Iterator[Found]:
+    if re.fullmatch("[0-9]{1,18}", text) and int(text) <= context.height:
+        yield _block(context, int(text))
     if re.fullmatch("[0-9a-fA-F]{64}", text):
-        yield from _identified(look, bytes.fromhex(text))
+        yield from _identified(context, bytes.fromhex(text))
         return
     folded = _folded(text)
-    for one in _named(look):
+    for one in _named(context):
         if any(folded in _folded(word) for word in (one.title, one.detail.partition(";")[0])):
             yield one
     if len(text.encode()) <= 35:
-        for line in look.view("instruction_list", b"", b"", text, b"", _MOST).lines:
-            yield _instruction(look, line.line)
+        for line in context.view("instruction_list", b"", b"", text, b"", _MOST).lines:
+            yield _instruction(context, line.line)
     if re.fullmatch("[0-9a-fA-F]{4,63}", text):
-        for line in look.view("instructions", b"", _before(text), _MOST).lines:
+        for line in context.view("instructions", b"", _before(text), _MOST).lines:
             if line.id.hex().startswith(text.lower()):
-                yield _instruction(look, line)
-    yield from (_instruction(look, line, at) for line, at in _retired(look, text))
-    yield from _records(look, text)
+                yield _instruction(context, line)
+    yield from (_instruction(context, line, at) for line, at in _retired(context, text))
+    yield from _records(context, text)
 
 
-def _records(look: ReadContext, text: str) -> Iterator[Found]:
+def _records(context: ReadContext, text: str) -> Iterator[Found]:
     """Yield the contracts with this ``contractID``, and the records with these first digits."""
     lines = []
     with suppress(InvalidInput):  # Too long for a reference, or more contracts than one query may read.
-        lines += look.view("contracts_named", text).lines
+        lines += context.view("contracts_named", text).lines
     if re.fullmatch("[0-9a-fA-F]{8,63}", text):
         kinds = "account", "contract", "order", "repo", "trading_order"
-        lines += [line for kind in kinds for line in look.view("identifiers", kind, text).lines]
-        index, finals = look.past.index, look.past.finals
+        lines += [line for kind in kinds for line in context.view("identifiers", kind, text).lines]
+        index, finals = context.past.index, context.past.finals
         for kind in "transaction", "trading_order":
-            lines += islice(past_identifiers(index, finals, look.reading, kind, text.lower(), look.height), _MOST)
+            lines += islice(past_identifiers(index, finals, context.reading, kind, text.lower(), context.height), _MOST)
     for line in lines:
-        yield from _identified(look, line.id)
+        yield from _identified(context, line.id)
 
 
-def _retired(look: ReadContext, text: str) -> list[tuple[InstructionLine, int]]:
-    return look.past.retired_with_heights(text, look.height, look.scope)
+def _retired(context: ReadContext, text: str) -> list[tuple[InstructionLine, int]]:
+    return context.past.retired_with_heights(text, context.height, context.scope)
 
 
-def _identified(look: ReadContext, identifier: bytes) -> Iterator[Found]:
+def _identified(context: ReadContext, identifier: bytes) -> Iterator[Found]:
     """Yield the objects with exactly this identifier."""
     digits = identifier.hex()
-    height = look.past.finals.height_of(identifier)
-    if height is not None and height <= look.height:
-        yield _block(look, height)
-    [outcome] = look.past.index.outcomes([identifier])
-    if outcome is not None and outcome.height <= look.height:
+    height = context.past.finals.height_of(identifier)
+    if height is not None and height <= context.height:
+        yield _block(context, height)
+    [outcome] = context.past.index.outcomes([identifier])
+    if outcome is not None and outcome.height <= context.height:
         yield Found("transaction", digits, f"transaction {digits[:16]}", f"in block {outcome.height}")
-    if look.has("program", identifier):
-        yield Found("program", digits, look.view("program", identifier).name, f"program {digits[:16]}")
-    elif look.read.books.account(identifier) is not None:
-        name = look.read.called(identifier) if look.scope.may_read(identifier) else party_label(look.called(identifier))
-        kind = "party" if look.read.books.row(Party, identifier) else "account"
+    if context.has("program", identifier):
+        yield Found("program", digits, context.view("program", identifier).name, f"program {digits[:16]}")
+    elif context.read.books.account(identifier) is not None:
+        name = (
+            context.read.called(identifier)
+            if context.scope.may_read(identifier)
+            else party_label(context.called(identifier))
+        )
+        kind = "party" if context.read.books.row(Party, identifier) else "account"
         yield Found(kind, digits, name or digits[:16], f"{kind} {digits[:16]}")
-    kinds = [kind for kind in ("instruction", "contract", "repo", "trading_order") if look.has(kind, identifier)]
+    kinds = [kind for kind in ("instruction", "contract", "repo", "trading_order") if context.has(kind, identifier)]
     yield from (Found(kind, digits, f"{kind.replace('_', ' ')} {digits[:16]}", "") for kind in kinds)
-    if (book := look.read.books.row(BookRow, BookRow.key(identifier))) is not None:
-        yield Found("book", digits, book.symbol, look.called(book.venue))
-    if not kinds and may_read_record(look.past, look.scope, identifier, look.height):
+    if (book := context.read.books.row(BookRow, BookRow.key(identifier))) is not None:
+        yield Found("book", digits, book.symbol, context.called(book.venue))
+    if not kinds and may_read_record(context.past, context.scope, identifier, context.height):
         yield Found("record", digits, f"record {digits[:16]}", "retired")
-    if look.read.books.row(OrderRow, identifier) is not None:
-        if any(one.line.id == identifier for one in look.view("order_records", _before(digits)).lines):
+    if context.read.books.row(OrderRow, identifier) is not None:
+        if any(one.line.id == identifier for one in context.view("order_records", _before(digits)).lines):
             yield Found("order", digits, f"order {digits[:16]}", "")
 
 
@@ -136,26 +140,28 @@ def _before(digits: str) -> bytes:
     return (least - 1).to_bytes(32, "big") if least else b""
 
 
-def _block(look: ReadContext, height: int) -> Found:
-    block = look.past.index.block_at(height) or b""
+def _block(context: ReadContext, height: int) -> Found:
+    block = context.past.index.block_at(height) or b""
     return Found("block", str(height), f"block {height}", block.hex())
 
 
-def _instruction(look: ReadContext, line: InstructionLine, at: int = 0) -> Found:
-    sides = " and ".join(look.read.called(each) for each in (line.by, line.counterparty) if each)
+def _instruction(context: ReadContext, line: InstructionLine, at: int = 0) -> Found:
+    sides = " and ".join(context.read.called(each) for each in (line.by, line.counterparty) if each)
     detail = f"{sides}; {line.settlement}"
     return Found("instruction", line.id.hex(), line.reference or line.id.hex()[:16], detail, at)
 
 
-def _named(look: ReadContext) -> Iterator[Found]:
+def _named(context: ReadContext) -> Iterator[Found]:
     """Yield all objects that have a name."""
-    for asset, row in look.read.books.rows(Asset):
+    for asset, row in context.read.books.rows(Asset):
         yield Found("instrument", asset_text(asset), asset_text(asset), row.name)
-    for _, market in look.read.books.rows(MarketRow):
+    for _, market in context.read.books.rows(MarketRow):
         yield Found("market", market.name, market.name, "")
-    for key, book in look.read.books.rows(BookRow):
-        yield Found("book", key[1:33].hex(), book.symbol, f"; {look.called(book.venue)}, {asset_text(book.security)}")
-    for account, party in look.read.books.rows(Party):
+    for key, book in context.read.books.rows(BookRow):
+        yield Found(
+            "book", key[1:33].hex(), book.symbol, f"; {context.called(book.venue)}, {asset_text(book.security)}"
+        )
+    for account, party in context.read.books.rows(Party):
         yield Found("party", account.hex(), party.name, f"{party.lei}; {', '.join(party.roles)}")
 
 
@@ -164,48 +170,48 @@ def _folded(text: str) -> str:
     return normalize("NFKC", text).casefold()
 
 
-def _near(look: ReadContext, text: str) -> Iterator[Found]:
+def _near(context: ReadContext, text: str) -> Iterator[Found]:
     """Yield the nearest matches."""
     known: dict[str, Found] = {}
-    for one in islice(_named(look), _MOST_COMPARED):
+    for one in islice(_named(context), _MAX_COMPARED):
         for word in (one.title, one.title.partition("@")[0], one.detail if one.kind == "instrument" else ""):
             known.setdefault(_folded(word), one)
     near = get_close_matches(_folded(text), known, n=5, cutoff=0.6)
     yield from {known[word].id: known[word] for word in near}.values()
-    yield from (_instruction(look, line) for line in _near_instructions(look, text))
+    yield from (_instruction(context, line) for line in _near_instructions(context, text))
 
 
-def _near_instructions(look: ReadContext, text: str) -> list[InstructionLine]:
+def _near_instructions(context: ReadContext, text: str) -> list[InstructionLine]:
     """Return the readable instructions with the nearest references."""
     known = {
         _folded(row.reference): key
-        for key, row in islice(look.read.books.rows(InstructionRow), _MOST_COMPARED)
-        if look.scope.may_read_any(filter(None, (row.by, row.counterparty)))
+        for key, row in islice(context.read.books.rows(InstructionRow), _MAX_COMPARED)
+        if context.scope.may_read_any(filter(None, (row.by, row.counterparty)))
     }
-    return [look.view("instruction", known[word]).line for word in get_close_matches(_folded(text), known, n=3)]
+    return [context.view("instruction", known[word]).line for word in get_close_matches(_folded(text), known, n=3)]
 
 
-def instruction_named(look: ReadContext, text: str) -> bytes:
+def instruction_named(context: ReadContext, text: str) -> bytes:
     """Return the identifier of the instruction with this identifier or reference; for a matched pair, that of one side.
 
     Raises InvalidInput ``unknown_instruction`` with the nearest references, ``ambiguous`` or ``identifier_used``.
     """
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
-    lines = look.view("instruction_list", b"", b"", text, b"", 5).lines if len(text.encode()) <= 35 else ()
-    retired = [] if lines else [(line, at) for line, at in _retired(look, text) if line.reference == text]
+    lines = context.view("instruction_list", b"", b"", text, b"", 5).lines if len(text.encode()) <= 35 else ()
+    retired = [] if lines else [(line, at) for line, at in _retired(context, text) if line.reference == text]
     found: list[bytes] = [one.line.id for one in lines] or [line.id for line, at in retired if not at]
     if retired and not found:
         what = f"instruction {text} was retired from the state, and a later instruction has the same identifier"
         raise InvalidInput(what, hint=f"Ask for the height {retired[0][1]}", code="identifier_used")
     if not found:
-        near = " or ".join(line.reference for line in _near_instructions(look, text))
+        near = " or ".join(line.reference for line in _near_instructions(context, text))
         hint = f"Did you mean {near}?" if near else "Give its reference, or the 64 digits of its identifier"
         raise InvalidInput(f"there is no instruction {text!r}", hint=hint, code="unknown_instruction")
     if len(found) == 1:
         return found[0]
     # A trade's pair and its linked sides all name the trade.
-    shared = set.intersection(*({each, look.view("instruction", each).pair} - {b""} for each in found))
+    shared = set.intersection(*({each, context.view("instruction", each).pair} - {b""} for each in found))
     if not shared:
         hint = "Search for the reference, and choose one by its identifier"
         raise InvalidInput(f"several trades have the reference {text!r}", hint=hint, code="ambiguous")

@@ -51,16 +51,18 @@ class Errand:
         self.guest = b""
         """The party of a guest; empty for other readers."""
         self.required_height = 0
-        """The block that the response must include. ``look`` ensures that by itself."""
+        """The block that the response must include. ``context`` ensures that by itself."""
 
-    async def look(self, do: Callable[[ReadContext], _T]) -> _T:
+    async def read_state(self, do: Callable[[ReadContext], _T]) -> _T:
         """Call a function with a read context of the newest state, in a thread."""
         found: _T = await self._looking(do)
         return found
 
     async def answer(self, do: Callable[[ReadContext], _T]) -> _T:
-        """Like ``look``, for the function that returns the response. It is written with the same context."""
-        found, self.written = await self.look(lambda look: (answer := do(look), self._write(answer, look)))
+        """Like ``context``, for the function that returns the response. It is written with the same context."""
+        found, self.written = await self.read_state(
+            lambda context: (answer := do(context), self._write(answer, context))
+        )
         return found
 
     def write(self, answer: object, at: FinalBlock) -> None:
@@ -70,4 +72,4 @@ class Errand:
     async def wait_indexed(self, height: int) -> None:
         """Wait a few seconds at most for the index to reach a height. Otherwise the response is marked stale."""
         self.require_height(height)
-        await self.look(lambda look: None)
+        await self.read_state(lambda context: None)

@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.matching import InstructionTerms
 from p2pledger.primitives.responses.signing import KeyNameLine, RecordSummary
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 from p2pledger.primitives.schema.fields import Choice, Field
-from p2pledger.primitives.schema.forms import ListOf, Record, Row, operation_name, within
+from p2pledger.primitives.schema.schemas import ListOf, Record, Row, operation_name, within
 from p2pledger.services.web.read_context import MAX_OWNERS, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, read
 
@@ -62,7 +62,7 @@ class OwnParties:
 
 
 def lookup(
-    look: ReadContext,
+    context: ReadContext,
     accounts: Annotated[tuple[Account, ...], within(0, 50)] = (),
     assets: Annotated[tuple[AssetName, ...], within(0, 50)] = (),
     instructions: _References = (),
@@ -70,20 +70,20 @@ def lookup(
     records: _References = (),
 ) -> LookupAnswer:
     """The names, policies, decimals and terms of the records that operations refer to; up to 50 of each kind."""
-    books = look.read.books
+    books = context.read.books
 
     def visible(view: str, identifiers: Iterable[bytes]) -> tuple[Any, ...]:
         found = []
         for each in identifiers:
             with suppress(InvalidInput):
-                found.append(look.view(view, each))
+                found.append(context.view(view, each))
         return tuple(found)
 
-    rows = {each: books.account(each) if look.scope.may_read(each) else None for each in accounts}
+    rows = {each: books.account(each) if context.scope.may_read(each) else None for each in accounts}
     return LookupAnswer(
         tuple(
             [
-                AccountPolicy(each, row.policy, look.view("key_names", each).lines)
+                AccountPolicy(each, row.policy, context.view("key_names", each).lines)
                 if row
                 else AccountPolicy(each, None)
                 for each, row in rows.items()
@@ -98,16 +98,20 @@ def lookup(
         ),
         visible("instruction_terms", instructions),
         visible("posted_draft", drafts),
-        look.view("record_summaries", records).lines if records else (),
+        context.view("record_summaries", records).lines if records else (),
     )
 
 
-def own_parties(look: ReadContext) -> OwnParties:
+def own_parties(context: ReadContext) -> OwnParties:
     """The parties whose signing policy has the token's key, such as a clerk's firm."""
-    books, found = look.limited(MAX_OWNERS).read.books, dict.fromkeys(look.scope.parties())
+    books, found = context.limited(MAX_OWNERS).read.books, dict.fromkeys(context.scope.parties())
     with suppress(TooLong):
         for party, _ in books.rows(Party):
-            if (row := books.account(party)) and look.scope.key in dict(row.policy.keys) and look.scope.may_read(party):
+            if (
+                (row := books.account(party))
+                and context.scope.key in dict(row.policy.keys)
+                and context.scope.may_read(party)
+            ):
                 found[party] = None
         return OwnParties(tuple(found), True)
     return OwnParties(tuple(found), False)

@@ -15,13 +15,13 @@ from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, Balance
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
-from p2pledger.primitives.schema.forms import OPTIONAL, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, within
 from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.read_context import ANSWER_S, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, do
 from p2pledger.services.web.services import Errand
 
-MOST_LINES: Final = 10_000
+MAX_LINES: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,45 +48,47 @@ async def statement(
 ) -> StatementAnswer:
     """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
 
-    def readable(look: ReadContext) -> frozenset[bytes]:
+    def readable(context: ReadContext) -> frozenset[bytes]:
         """Return the party's accounts that the reader may see. The node's own key sees them all."""
-        accounts = look.read.accounts_for("the statement of", who)
+        accounts = context.read.accounts_for("the statement of", who)
         if asset:
-            look.asset(asset)
+            context.asset(asset)
         return frozenset(accounts)
 
     def shows(*accounts: bytes) -> bool:
         return not allowed.isdisjoint(accounts)
 
-    allowed = await errand.look(readable)
+    allowed = await errand.read_state(readable)
     client = await errand.desk.client()
     with trio.move_on_after(ANSWER_S):
         making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
         async with errand.desk.long_work, making as made:
             owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
             if pooled := {each.account for each in made.balances if each.bucket == SHARE_BUCKET}:
-                allowed |= await errand.look(lambda look: {x for x in pooled if look.scope.looks_through(x, None, who)})
-            lines = tuple(islice((line for line in made.lines() if shows(line.account)), MOST_LINES + 1))
+                allowed |= await errand.read_state(
+                    lambda context: {x for x in pooled if context.scope.looks_through(x, None, who)}
+                )
+            lines = tuple(islice((line for line in made.lines() if shows(line.account)), MAX_LINES + 1))
             balances = tuple([each for each in made.balances if shows(each.account)])
             if any(each.frozen for each in balances):
-                balances = await errand.look(partial(_hide_customers_freezes, balances))
-            if len(lines) + len(owed) <= MOST_LINES:
-                labels = await errand.look(partial(_labels, balances, lines))
+                balances = await errand.read_state(partial(_hide_customers_freezes, balances))
+            if len(lines) + len(owed) <= MAX_LINES:
+                labels = await errand.read_state(partial(_labels, balances, lines))
                 return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed, labels)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
-    raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
+    raise TooLong(f"the statement has more than {MAX_LINES:,} lines, or takes too long", hint=hint)
 
 
-def _labels(balances: tuple[Balance, ...], lines: tuple[Line, ...], look: ReadContext) -> dict[str, str]:
+def _labels(balances: tuple[Balance, ...], lines: tuple[Line, ...], context: ReadContext) -> dict[str, str]:
     others = {each for line in lines for each in (line.counterparty, line.business_counterparty) if is_full_id(each)}
-    labels = look.labels([*map(bytes.fromhex, others), *(asset_id(each.asset) for each in balances)])
+    labels = context.labels([*map(bytes.fromhex, others), *(asset_id(each.asset) for each in balances)])
     return {to_json_value(each): label for each, label in labels.items()}
 
 
-def _hide_customers_freezes(balances: tuple[Balance, ...], look: ReadContext) -> tuple[Balance, ...]:
+def _hide_customers_freezes(balances: tuple[Balance, ...], context: ReadContext) -> tuple[Balance, ...]:
     """Clear the frozen amounts that would link a sub-account to its customer for this reader."""
     hidden = {
-        each for each in balances if each.frozen and look.scope.hides_customer(each.account, asset_id(each.asset))
+        each for each in balances if each.frozen and context.scope.hides_customer(each.account, asset_id(each.asset))
     }
     return tuple([replace(each, frozen=0 * each.frozen) if each in hidden else each for each in balances])
 

@@ -33,7 +33,7 @@ from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.applications import Rejection, rejection_of
 from p2pledger.primitives.responses.views import Shortages, ShortLine
-from p2pledger.primitives.schema.forms import within
+from p2pledger.primitives.schema.schemas import within
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.services.web.access_log import note
 from p2pledger.services.web.approvals import find_repeated_deal
@@ -108,7 +108,7 @@ async def simulate(errand: Errand) -> OutcomeAnswer:
     found = await client.simulate(errand.body)
     outcome = Outcome(signed.id, found.height, found.time_ms, found.code, found.operation, found.rule)
     line = _line(outcome, "simulated", round(time.monotonic() - begun_s, 4))
-    return await errand.answer(lambda look: _with_shortfalls(look, line, errand.body))
+    return await errand.answer(lambda context: _with_shortfalls(context, line, errand.body))
 
 
 async def delivered(errand: Errand, data: bytes, seconds: int, *, accept_risk: bool) -> OutcomeAnswer:
@@ -141,7 +141,7 @@ async def _outcomes(
     if any(line.code == _SHORT for line in lines):
         with suppress(P2PLedgerError):  # The outcomes count, even if the index cannot explain them now.
             pairs = list(zip(lines, transactions, strict=True))
-            return await errand.look(lambda look: tuple([_with_shortfalls(look, *pair) for pair in pairs]))
+            return await errand.read_state(lambda context: tuple([_with_shortfalls(context, *pair) for pair in pairs]))
     return lines
 
 
@@ -155,7 +155,7 @@ async def _write(
     height = max(line.height for line in lines)
     if not height or any(line.short or line.state == "pending" for line in lines):
         with suppress(P2PLedgerError):
-            await errand.answer(lambda look: response(lines))
+            await errand.answer(lambda context: response(lines))
             return
         lines = tuple([replace(line, short=()) for line in lines])
     if block := await errand.desk.final_block(height):
@@ -169,7 +169,7 @@ async def _require_no_risk(errand: Errand, transactions: Mapping[int, bytes], *,
         for decision in (each for each in operations if isinstance(each, DecideApproval) and each.approve):
             warning = ""
             with suppress(P2PLedgerError):  # The submitter need not be a reader.
-                warning = await errand.look(partial(find_repeated_deal, decision))
+                warning = await errand.read_state(partial(find_repeated_deal, decision))
             if warning:
                 hint = "Nothing was submitted. Reject the request, or for a further deal add ?accept_risk=true"
                 raise InvalidInput("the request may repeat a deal", why=warning, hint=hint, code="risk_not_accepted")
@@ -252,13 +252,13 @@ def _line(outcome: Outcome, state: str, seconds: float) -> OutcomeAnswer:
     return OutcomeAnswer(outcome.id, state, *words, at, outcome.height, outcome.time_ms, seconds, (), rejection)
 
 
-def _with_shortfalls(look: ReadContext, line: OutcomeAnswer, data: bytes) -> OutcomeAnswer:
+def _with_shortfalls(context: ReadContext, line: OutcomeAnswer, data: bytes) -> OutcomeAnswer:
     """Add the shortfalls that the reader may see."""
-    if line.code != _SHORT or look.is_late:
+    if line.code != _SHORT or context.is_late:
         return line
     operations = tuple([encode(one.values()) for one in _signed(data).transaction.operations])
     try:
-        found: Shortages = look.view("shortages", operations)
+        found: Shortages = context.view("shortages", operations)
     except InvalidInput:
         return line
     return replace(line, short=found.lines)

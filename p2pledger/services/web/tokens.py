@@ -16,12 +16,12 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import WEB_TOKEN_TAG
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.schema.field_types import PublicKey
-from p2pledger.primitives.schema.forms import reader_of, schema_of, values_of, within
+from p2pledger.primitives.schema.schemas import reader_of, schema_of, values_of, within
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.web.access_log import note
 
 LONGEST_MS: Final = 86_400_000
-_MOST_LETTERS: Final = 1_024
+_MAX_LETTERS: Final = 1_024
 _SIGNATURE_BYTES: Final = 64
 _HINT: Final = "Create one on the machine with the key: p2pledger node web token --as NAME"
 
@@ -49,11 +49,11 @@ class Token:
 @lru_cache(1_024)
 def _verified(text: str) -> Token:
     try:
-        if len(text) > _MOST_LETTERS or not text.isascii():
+        if len(text) > _MAX_LETTERS or not text.isascii():
             raise PeerFault("it is too long, or is not ASCII")
         data = urlsafe_b64decode(text + "=" * (-len(text) % 4))
         signature, content = data[:_SIGNATURE_BYTES], data[_SIGNATURE_BYTES:]
-        values = decode(content, limit_bytes=_MOST_LETTERS, what="token")
+        values = decode(content, limit_bytes=_MAX_LETTERS, what="token")
         token: Token = reader_of(Token)(Fields(values[1:], what="token", count=len(schema_of(Token))))
         if values[0] != 1 or not verify(token.key, signature, WEB_TOKEN_TAG + content):
             raise PeerFault("its signature is wrong")

@@ -19,7 +19,7 @@ from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.read_context import ReadContext
 
 
-class Turns:
+class ValidatorSetProofs:
     """A thread-safe cache of validator-set proofs."""
 
     def __init__(self) -> None:
@@ -28,27 +28,27 @@ class Turns:
         self._state: core.Version | None = None
         self._height, self._block = 0, b""
 
-    def up_to(self, look: ReadContext, epoch: int) -> tuple[ValidatorSetProof, ...]:
+    def up_to(self, context: ReadContext, epoch: int) -> tuple[ValidatorSetProof, ...]:
         """Return the validator-set proofs up to an epoch. Problematic ``busy`` if they take several requests."""
         if epoch < 2:
             return ()
-        if len(recorded := look.past.turns()) >= epoch - 1:
+        if len(recorded := context.past.turns()) >= epoch - 1:
             return tuple(recorded[: epoch - 1])
         if not self._working.acquire(blocking=False):
             raise self._busy()
         try:
-            self._execute(look, epoch - 1)
+            self._execute(context, epoch - 1)
             return tuple(self._turns[: epoch - 1])
         finally:
             self._working.release()
 
-    def _execute(self, look: ReadContext, count: int) -> None:
-        past = look.past
+    def _execute(self, context: ReadContext, count: int) -> None:
+        past = context.past
         if self._state is None or past.finals.block_id(self._height) != self._block:
             self._state = StateStore.temporary(past.directory).adopt(genesis_state(past.genesis))
             self._height, self._turns = 0, []
         while len(self._turns) < count:
-            if look.is_late or self._height >= past.finals.newest_height():
+            if context.is_late or self._height >= past.finals.newest_height():
                 raise self._busy()
             block, batches = block_at(past, self._height + 1)
             header, wanted = block.header, len(self._turns) + 1
@@ -57,7 +57,7 @@ class Turns:
                 raise Problematic(what, hint="Ask another node", code="no_certificate")
             if header.epoch == wanted and (signed := past.finals.certificate(VoteKind.FINALISE, block.id)):
                 self._turns.append(build_validator_proof(self._state, [header], Certificate.decode(signed)))
-            self._state = execute_block(self._state, batches, header=header, spec=look.read.block.spec).version
+            self._state = execute_block(self._state, batches, header=header, spec=context.read.block.spec).version
             self._height, self._block = block.height, block.id
 
     def _busy(self) -> Problematic:

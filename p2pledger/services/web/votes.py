@@ -75,9 +75,9 @@ class Activity:
     lines: tuple[NodeLine, ...]
 
 
-def steps_of(look: ReadContext, header: Header, batch: int | None = None) -> tuple[Step, ...]:
+def steps_of(context: ReadContext, header: Header, batch: int | None = None) -> tuple[Step, ...]:
     """Return a block's steps towards finality; with ``batch``, those of a transaction in the batch of that number."""
-    seen = read_timing(look.directory, header.height, header.id)
+    seen = read_timing(context.directory, header.height, header.id)
     times = {
         "batched": seen.batches_ms[batch] if batch is not None and batch < len(seen.batches_ms) else 0,
         "ordered": header.time_ms,
@@ -88,43 +88,43 @@ def steps_of(look: ReadContext, header: Header, batch: int | None = None) -> tup
     return tuple([Step(step, time_ms) for step, time_ms in times.items() if time_ms])
 
 
-def votes_of(look: ReadContext, header: Header) -> tuple[VoteLine, ...]:
+def votes_of(context: ReadContext, header: Header) -> tuple[VoteLine, ...]:
     """Return each validator's vote on a block.
 
     It is empty if a descendant finalised the block, a restart replaced its epoch's set, or the engine has no votes.
     """
-    data = look.past.finals.certificate(VoteKind.FINALISE, header.id)
+    data = context.past.finals.certificate(VoteKind.FINALISE, header.id)
     if data is None:
         return ()
     signers = Certificate.decode(data).signers
-    validators = look.read.books.validators_in_force(header.epoch)
+    validators = context.read.books.validators_in_force(header.epoch)
     seats = validators.members if validators.hash == header.validators_hash else ()
     return tuple([VoteLine(seat.name, seat.weight, number in signers) for number, seat in enumerate(seats)])
 
 
-def activity(look: ReadContext, limit: Limit = 200) -> Activity:
+def activity(context: ReadContext, limit: Limit = 200) -> Activity:
     """The proposals and votes of each validator in the latest blocks, and its delay to this node."""
-    heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
+    heights = range(max(context.past.first_height, context.height - limit + 1), context.height + 1)
     proposed, signed, finalisations = Counter[str](), Counter[str](), 0
     delays_ms: defaultdict[str, list[int]] = defaultdict(list)
     finality_ms = []
     for height in heights:
-        block = look.block(height)
+        block = context.block(height)
         header = block.header
-        name, votes = look.validator(header.proposer), votes_of(look, header)
+        name, votes = context.validator(header.proposer), votes_of(context, header)
         proposed[name] += 1
         signed.update(vote.name for vote in votes if vote.has_signed)
         finalisations += bool(votes)
-        seen = read_timing(look.directory, height, header.id)
-        was_fetched_later = look.past.genesis.engine == "simplex" and not seen.notarised_ms
+        seen = read_timing(context.directory, height, header.id)
+        was_fetched_later = context.past.genesis.engine == "simplex" and not seen.notarised_ms
         is_catching_up = not block.digests and seen.accepted_ms - header.time_ms > _CATCHING_UP_MS
         if seen.accepted_ms and not was_fetched_later and not is_catching_up:
             delays_ms[name].append(seen.accepted_ms - header.time_ms)
             finality_ms.append(seen.final_ms - header.time_ms)
-    seats = look.read.books.validators_in_force(look.block(look.height).header.epoch).members
+    seats = context.read.books.validators_in_force(context.block(context.height).header.epoch).members
     names = sorted({*proposed, *(seat.name for seat in seats)})
     lines = [NodeLine(name, proposed[name], signed[name], _delay(delays_ms[name])) for name in names]
-    return Activity(look.node, len(heights), finalisations, _delay(finality_ms), tuple(lines))
+    return Activity(context.node, len(heights), finalisations, _delay(finality_ms), tuple(lines))
 
 
 def _delay(samples_ms: list[int]) -> Delay | None:

@@ -48,7 +48,7 @@ from p2pledger.primitives.notation.operations import format_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.amendments import key_of, term_fields
-from p2pledger.primitives.schema.forms import Operation, schema_of
+from p2pledger.primitives.schema.schemas import Operation, schema_of
 from p2pledger.primitives.text.dates import NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
 from tests.client.api.world_node import WorldNode

@@ -41,7 +41,7 @@ class FakeNode:
                 for answer in self._respond(message):
                     self.sessions.send(event.session, answer.encode())
 
-    def say(self, message: Message) -> None:
+    def echo(self, message: Message) -> None:
         self.sessions.send(1, message.encode())
 
 

@@ -192,10 +192,10 @@ async def test_operations_are_signed_sent_and_waited_for_in_one_call(tmp_path: P
         assert line.free == 1_000_011
 
 
-async def settle_many(folder: Path, count: int, remembered: int, patience_s: float, **settings: Any) -> None:
+async def settle_many(folder: Path, count: int, remembered: int, max_wait_s: float, **settings: Any) -> None:
     """Every outcome is told, also of those that the client has long put out of its memory."""
     config = make_directory(folder, GENESIS, 0, **settings)
-    async with running(config, patience_s=patience_s) as [server], connect(server, GENESIS) as client:
+    async with running(config, max_wait_s=max_wait_s) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
         client.max_cached_outcomes = remembered
         ids: list[bytes] = []
@@ -205,10 +205,10 @@ async def settle_many(folder: Path, count: int, remembered: int, patience_s: flo
             group = [signed(GENESIS, start + i, Issue(CASH, BANK, amount)) for i, amount in enumerate(amounts)]
             ids += [identifier for identifier, _ in group]
             assert set((await client.submit([data for _, data in group])).codes) == {0}
-            await client.wait_settled(ids[-1:], patience_s)
-        outcomes = await client.wait_settled(ids, patience_s)
+            await client.wait_settled(ids[-1:], max_wait_s)
+        outcomes = await client.wait_settled(ids, max_wait_s)
         assert len(outcomes) == count
-        assert await client.wait_settled(ids[:1], patience_s) == {ids[0]: outcomes[ids[0]]}
+        assert await client.wait_settled(ids[:1], max_wait_s) == {ids[0]: outcomes[ids[0]]}
         refused = {identifier: outcome for identifier, outcome in outcomes.items() if not outcome.ok}
         assert set(refused) == set(ids[1::1_000])
         assert {outcome.reason for outcome in refused.values()} == {Reason.OVERFLOW}
@@ -219,7 +219,7 @@ async def settle_many(folder: Path, count: int, remembered: int, patience_s: flo
             while known < newest:  # The index may be behind, or late with its answer.
                 known, told = await outcomes_from_index(client, ids)
             assert told == outcomes
-            assert await client.wait_settled(ids, patience_s) == outcomes
+            assert await client.wait_settled(ids, max_wait_s) == outcomes
 
 
 @pytest.mark.slow
@@ -397,7 +397,7 @@ async def test_settlements_reach_all_subscribers_and_are_cached(mock_clock: Mock
     async with client_of(node) as client:
         settlements = client.settlements()
         await client.submit([b"x"])
-        node.say(Settled(5, 1_000, first + second, bytes(4) + b"\x00\x08\x00\x01", ((1, "order 0011aabb"),)))
+        node.echo(Settled(5, 1_000, first + second, bytes(4) + b"\x00\x08\x00\x01", ((1, "order 0011aabb"),)))
         expected = (Outcome(first, 5, 1_000, 0, 0), Outcome(second, 5, 1_000, 8, 1, "order 0011aabb"))
         assert await anext(settlements) == expected
         assert await client.wait_settled([second, first], 1) == {first: expected[0], second: expected[1]}
@@ -438,12 +438,12 @@ async def test_block_full_is_not_the_outcome_of_the_next_attempt(mock_clock: Moc
     async with client_of(node) as client:
         settlements = client.settlements()
         await client.submit([data])
-        node.say(Settled(5, 1_000, identifier, bytes([0, Reason.BLOCK_FULL, 255, 255])))
+        node.echo(Settled(5, 1_000, identifier, bytes([0, Reason.BLOCK_FULL, 255, 255])))
         await anext(settlements)
         if is_waited_for:
             assert (await client.wait_settled([identifier], 1))[identifier].code == Reason.BLOCK_FULL
         await client.submit([data])
-        node.say(settled_message(6, identifier))
+        node.echo(settled_message(6, identifier))
         assert (await client.wait_settled([identifier], 1))[identifier].ok
         await client.submit([data])
         assert (await client.wait_settled([identifier], 1))[identifier].height == 6
@@ -546,8 +546,8 @@ async def test_only_followers_receive_progress_updates(mock_clock: MockClock) ->
         second = await client.follow()
         await client.submit([b"x"])
         for word in (Progress(word, 7, 1, b"1" * 32, b"\0\x0b\0\1") for word in ProgressStatus):
-            node.say(word)
-        node.say(Settled(9, 2, b"1" * 32, bytes(4)))
+            node.echo(word)
+        node.echo(Settled(9, 2, b"1" * 32, bytes(4)))
         told = [await anext(news) for _ in range(4)]
         assert [line.status for [line] in told] == [*ProgressStatus, None]
         assert told[0][0].outcome == Outcome(b"1" * 32, 7, 1, 11, 1)
@@ -567,7 +567,7 @@ async def test_a_slow_subscriber_is_notified_of_missed_updates(mock_clock: MockC
         settlements = client.settlements()
         await client.submit([b"x"])
         for height in range(4_097):
-            node.say(Settled(height, 0, b"1" * 32, bytes(4)))
+            node.echo(Settled(height, 0, b"1" * 32, bytes(4)))
         await wait_all_tasks_blocked()
         seen = 0
         with pytest.raises(P2PLedgerError) as caught:  # noqa: PT012 - the loop is what raises

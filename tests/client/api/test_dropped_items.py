@@ -9,7 +9,7 @@ from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.schema.amendments import term_fields
 from p2pledger.primitives.schema.fields import Day
-from p2pledger.primitives.schema.forms import ListOf, Record, operation_name
+from p2pledger.primitives.schema.schemas import ListOf, Record, operation_name
 from tests.client.api.amended_records import CASE_OF, amend, send, with_record
 from tests.market.market_world import BOND, OTHER_CASH, SHARE, account
 from tests.market.trading import TODAY

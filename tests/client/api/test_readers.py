@@ -20,7 +20,7 @@ from p2pledger.engine.network.transport.opening import connect, open_session
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.market.proofs.holding_proof import check_holding
-from p2pledger.market.reading.readers import ENTITLED, READERS, TABLES, Tells
+from p2pledger.market.reading.readers import ENTITLED, READERS, TABLES, Visibility
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Issue, Transaction, Transfer
@@ -31,7 +31,7 @@ from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIs
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
@@ -272,7 +272,7 @@ async def test_a_transaction_id_reveals_the_outcome_but_not_the_content(configs:
 async def test_row_access_follows_the_tables_read_policy(configs: list[ServerConfig]) -> None:
     async with market(*configs) as (server, _), session(server, "bob") as bob:
         for table in Table:
-            if TABLES[table] is Tells.PUBLIC:
+            if TABLES[table] is Visibility.PUBLIC:
                 await bob.rows(table)
                 continue
             with pytest.raises(RequestFailed) as refused:

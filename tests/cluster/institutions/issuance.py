@@ -16,7 +16,7 @@ from decimal import Decimal
 from pathlib import Path
 
 from tests.cli.commands import Done, environment
-from tests.cluster.institutions.market import CASH, PATIENCE_S, Market, market_in
+from tests.cluster.institutions.market import CASH, TIMEOUT_S, Market, market_in
 from tests.polling import wait_until
 
 INVESTORS = ("Ida", "Jon", "Kim")
@@ -48,7 +48,7 @@ class Network:
             env=environment(),
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S,
+            timeout=TIMEOUT_S,
             check=False,
         )
         return Done(done.returncode, done.stdout, done.stderr)

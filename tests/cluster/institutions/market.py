@@ -19,7 +19,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.cli.commands import Done, environment
 from tests.polling import wait_until
 
-PATIENCE_S = 90
+TIMEOUT_S = 90
 CASH = "EUR@BANK"
 KEEPER = ("--role", "bank", "--role", "depository", "--register", "BANK")
 
@@ -107,13 +107,13 @@ class Market:
         return (self.home / f"{name}.out").read_text()
 
     def healthy(self, name: str) -> dict[str, Any]:
-        done = self.tried(name, "node", "status", "--wait", PATIENCE_S, "--json")
+        done = self.tried(name, "node", "status", "--wait", TIMEOUT_S, "--json")
         assert done.code == 0, done.talk + done.data + self.said(name)
         return done.values
 
     def stop(self, name: str) -> None:
         self.nodes[name].terminate()
-        assert self.nodes[name].wait(PATIENCE_S) == 0, self.said(name)
+        assert self.nodes[name].wait(TIMEOUT_S) == 0, self.said(name)
 
 
 @contextmanager
@@ -131,7 +131,7 @@ def market_in(home: Path) -> Iterator[Market]:
 
 
 def get(market: Market, who: str, path: str, method: str = "GET") -> tuple[int, str]:
-    with closing(HTTPConnection(market.set(who)["metrics"], timeout=PATIENCE_S)) as connection:
+    with closing(HTTPConnection(market.set(who)["metrics"], timeout=TIMEOUT_S)) as connection:
         connection.request(method, path)
         response = connection.getresponse()
         return response.status, response.read().decode()

@@ -13,7 +13,7 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.engine.directory.contacts import host_and_port
-from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, issue_cash, ok, pay
+from tests.cluster.institutions.market import CASH, KEEPER, TIMEOUT_S, issue_cash, ok, pay
 from tests.cluster.institutions.own_disk import PROGRAM, own_disk
 from tests.cluster.institutions.units import get
 from tests.polling import wait_until
@@ -101,7 +101,7 @@ def test_a_validator_survives_a_drill_a_full_disk_and_a_lost_disk_under_trading(
             wait_until(lambda: metric(metrics, "index_height") > 25)
             height = disk.ledger("node", "backup", "d.backup")["height"]
             drill = disk.ledger("node", "drill", "d.backup", "--member-key", "safe.json")
-            assert (drill["ok"], drill["height"], drill["age_s"] < PATIENCE_S) == (True, height, True)
+            assert (drill["ok"], drill["height"], drill["age_s"] < TIMEOUT_S) == (True, height, True)
             assert not list(home.glob(".*"))
             assert json.loads(get(metrics, "/health")[1])["sentence"] == "it takes part in consensus"
 
@@ -115,7 +115,7 @@ def test_a_validator_survives_a_drill_a_full_disk_and_a_lost_disk_under_trading(
             market.nodes["D"].wait()
             disk.shell("mount -t tmpfs -o size=200m,mode=700 none disk")
             disk.start_unit(market, "D")  # The machine boots with its new disk.
-            assert market.nodes["D"].wait(PATIENCE_S) == 3
+            assert market.nodes["D"].wait(TIMEOUT_S) == 3
             disk.ledger("node", "restore", "d.backup", "--member-key", "safe.json")
             disk.ledger("node", "recover", "--no-run")
             start_voting(market, disk, "D", metrics)
@@ -146,7 +146,7 @@ def test_a_pruning_node_frees_a_full_disk_at_its_start_and_keeps_its_reserve(mar
         disk.fill()
         assert disk.ledger("node", "storage", "show")["nodes"][0]["first_height"] == 1
         disk.start_unit(market, "A")
-        assert market.nodes["A"].wait(PATIENCE_S)  # These few blocks free too little for it to run.
+        assert market.nodes["A"].wait(TIMEOUT_S)  # These few blocks free too little for it to run.
         assert disk.ledger("node", "storage", "show")["nodes"][0]["first_height"] > 1
         assert int(disk.shell("du -m disk/nodes/A/reserve").split()[0]) == 64
 

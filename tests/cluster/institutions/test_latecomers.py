@@ -12,7 +12,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
-from tests.cluster.institutions.market import PATIENCE_S, Market, p2pledger
+from tests.cluster.institutions.market import TIMEOUT_S, Market, p2pledger
 
 BOND = "DE0001102580@LATE"
 
@@ -34,7 +34,7 @@ def asked(market: Market, file: str = "admission.toml") -> list[str]:
 def carry(market: Market, file: Path, *options: str) -> None:
     number = market.at("A", "network", "proposal", "make", file, "--by", "A", *options)["number"]
     market.at("A", "network", "proposal", "vote", number, "yes", "--by", "A", *options)
-    market.at("A", "network", "proposal", "show", number, "--wait", "--timeout", PATIENCE_S)
+    market.at("A", "network", "proposal", "show", number, "--wait", "--timeout", TIMEOUT_S)
 
 
 def written(market: Market, *changes: str) -> Path:

@@ -15,7 +15,7 @@ from p2pledger.engine.server.safety_stop import clear_stop, record_stop
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
 from p2pledger.sync import Cluster
 from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
-from tests.cluster.institutions.market import KEEPER, PATIENCE_S, Market, get, issue_cash, ok, pay
+from tests.cluster.institutions.market import KEEPER, TIMEOUT_S, Market, get, issue_cash, ok, pay
 from tests.polling import wait_until
 from tests.services.web.conftest import served
 
@@ -138,7 +138,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
             assert get(market, "A", "/health")[0] == 503
         finally:
             clear_stop(market.folder("A"))
-        assert reporting.result(PATIENCE_S).code == 0
+        assert reporting.result(TIMEOUT_S).code == 0
     promtool("check", "metrics", text=metrics)
 
 

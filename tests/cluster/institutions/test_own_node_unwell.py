@@ -10,7 +10,7 @@ from p2pledger.client.api.reading.queries import Queries
 from p2pledger.cluster import status
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.reasons import Reason
-from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, issue_cash, market_in, vote_in
+from tests.cluster.institutions.market import CASH, KEEPER, TIMEOUT_S, issue_cash, market_in, vote_in
 
 pytestmark = pytest.mark.slow
 
@@ -44,7 +44,7 @@ async def test_a_stream_waits_for_the_index_of_its_own_node(market):
     market.stop("R")
     async with connect(market.home / "R") as ledger:
         market.start("R")
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             assert (await anext(ledger.events("A", asset=CASH))).change == 100
 
 
@@ -66,7 +66,7 @@ async def test_a_stream_waits_for_the_repair_of_its_own_node(market, monkeypatch
     index_port = Queries.index_port
     monkeypatch.setattr(Queries, "index_port", refuse_at_own_node)
     async with connect(market.home / "R") as ledger:
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             assert (await anext(ledger.events("A", asset=CASH))).change == 100
 
 

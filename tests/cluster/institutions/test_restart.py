@@ -25,7 +25,7 @@ from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from tests.cluster.institutions.market import PATIENCE_S, Market, ok
+from tests.cluster.institutions.market import TIMEOUT_S, Market, ok
 from tests.polling import wait_until
 
 PAGE = Path(__file__).parents[3] / "docs" / "operating" / "disaster-recovery.md"
@@ -142,7 +142,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
             market.nodes[name].kill()
             market.nodes[name].wait()
         for load in loads:
-            load.join(PATIENCE_S)
+            load.join(TIMEOUT_S)
     shutil.rmtree(home / "Gamma")
     (home / "Delta").rename(home / "Lost")
     assert "Stop the node first" in market.tried("Alpha", "network", "restart", "report", "early", "--yes").talk
@@ -151,7 +151,7 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
 
     def refusals(genesis_hash: str) -> None:
         market.start("Beta")
-        assert market.nodes["Beta"].wait(PATIENCE_S) == 3
+        assert market.nodes["Beta"].wait(TIMEOUT_S) == 3
         assert "has left its chain for a restart" in market.said("Beta")
         assert "--genesis-hash" in market.tried("Client", "network", "restart", "accept", "signed.restart").talk
         assert "has left its chain" in market.tried("Beta", "node", "doctor").data

@@ -10,7 +10,7 @@ from p2pledger.client.access.founding import FoundingFile
 from p2pledger.primitives.chain.genesis import founding_defaults
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.cli.commands import environment
-from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, Market, issue_cash, ok, pay
+from tests.cluster.institutions.market import CASH, KEEPER, TIMEOUT_S, Market, issue_cash, ok, pay
 from tests.polling import wait_until
 from tests.retired_rules import retired_rules_allowed
 
@@ -52,7 +52,7 @@ def test_each_member_runs_one_command(market: Market, rules: int) -> None:
     command = [sys.executable, "-m", "p2pledger", "network", "rules", "upgrade", "--wait", "--json", "-d"]
     runs = [subprocess.Popen([*command, market.home / x], stdout=subprocess.PIPE, env=environment()) for x in "ABC"]
     try:
-        answers = [json.loads(each.communicate(timeout=PATIENCE_S)[0]) for each in runs]
+        answers = [json.loads(each.communicate(timeout=TIMEOUT_S)[0]) for each in runs]
     finally:
         for each in runs:
             each.kill()

@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.tables import Native, Table
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, Market, get, issue_cash, pay, vote_in
+from tests.cluster.institutions.market import CASH, KEEPER, TIMEOUT_S, Market, get, issue_cash, pay, vote_in
 from tests.polling import wait_until
 
 QUICK = ("--set", "epoch_blocks=4", "--set", "view_timeout_ms=500")
@@ -213,7 +213,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
     snapshots.write(last, snapshot.block_id, forged.root(), export_chunks(forged))
     (market.folder(name) / "state" / "checkpoint").unlink(missing_ok=True)
     market.start(name)
-    assert market.nodes[name].wait(PATIENCE_S) == 1
+    assert market.nodes[name].wait(TIMEOUT_S) == 1
     assert "error: the state of this node differs from that of A" in market.said(name)
 
 
@@ -223,7 +223,7 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     market.found(["A"])
     shutil.copytree(market.home / "A", market.home / "copy")
     market.start("copy")
-    assert market.nodes["copy"].wait(PATIENCE_S) == 3
+    assert market.nodes["copy"].wait(TIMEOUT_S) == 3
     assert "p2pledger node rekey" in market.said("copy")
     assert "is a copy" in market.tried("copy", "node", "status").talk
     assert market.tried("copy", "node", "moved").code == 0
@@ -243,7 +243,7 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     market.stop("copy")
     votes.write_bytes(old_votes)
     market.start("copy")
-    assert market.nodes["copy"].wait(PATIENCE_S) == 3
+    assert market.nodes["copy"].wait(TIMEOUT_S) == 3
     assert "vote log was replaced by an older copy" in market.said("copy")
     assert "cannot be undone" in market.tried("copy", "node", "rekey").talk
     new_key = market.at("copy", "node", "rekey", "--yes")["node_key"]

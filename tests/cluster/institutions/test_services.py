@@ -27,7 +27,7 @@ from p2pledger.services.fix.settings import Settings
 from p2pledger.sync import Cluster
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
-from tests.cluster.institutions.market import PATIENCE_S, Market, ok, p2pledger
+from tests.cluster.institutions.market import TIMEOUT_S, Market, ok, p2pledger
 from tests.cluster.institutions.units import INSTALLED, get
 from tests.polling import wait_until
 
@@ -57,7 +57,7 @@ class Services:
         words += [*map(str, options), *(("--metrics", address) if name == "node" else ())]
         manager = self._managers[name] = self._stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
         manager.bind("")  # Linux picks an abstract name.
-        manager.settimeout(PATIENCE_S)
+        manager.settimeout(TIMEOUT_S)
         notify = f"@{manager.getsockname()[1:].decode()}"
         self.processes[name] = self.spawn(name, module_command("p2pledger", *words), NOTIFY_SOCKET=notify)
 
@@ -74,7 +74,7 @@ class Services:
 
     def stop(self, name: str, number: int = signal.SIGTERM) -> int:
         self.processes[name].send_signal(number)
-        code = self.processes[name].wait(PATIENCE_S)
+        code = self.processes[name].wait(TIMEOUT_S)
         assert "Traceback" not in self._market.said(name)
         return code
 

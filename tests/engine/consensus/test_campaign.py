@@ -96,7 +96,7 @@ def run_schedule(
     world = World(n, seed=seed, quorum=quorum)
     dice = world.random
     faulty = max_faulty_weight(n) if villain_count is None else villain_count
-    villains = dice.sample(range(n), dice.randint(0, faulty) if villain_count is None else faulty)
+    byzantine_nodes = dice.sample(range(n), dice.randint(0, faulty) if villain_count is None else faulty)
     weather = NetworkFaults(
         loss=dice.choice((0.0, 0.05, 0.2)),
         slowest_ms=dice.choice((20, 200, 1_500)),
@@ -110,8 +110,8 @@ def run_schedule(
     world.link = weather
     if is_pipelined:
         world.is_pipelined, world.passing = True, set(dice.sample(range(n), max_faulty_weight(n)))
-    honest = [seat for seat in world.seats if seat.index not in villains]
-    for index in villains:
+    honest = [seat for seat in world.seats if seat.index not in byzantine_nodes]
+    for index in byzantine_nodes:
         kind = "twins" if quorum is not None else dice.choice(("twins", "twins", "nuller", "silent"))
         seat = world.seats[index]
         if kind == "twins":
@@ -140,7 +140,7 @@ def run_schedule(
         if quorum is None:
             assert not seat.contradictions
             accused = {world.keypairs[Vote.decode(found.first).signer].public_key for found in seat.evidence}
-            assert accused <= {world.seats[index].key for index in villains}, "evidence against an honest one"
+            assert accused <= {world.seats[index].key for index in byzantine_nodes}, "evidence against an honest one"
             assert not seat.offences, seat.offences
     if quorum is None:
         assert all_ordered(honest), [seat.finals[-1].height for seat in honest]

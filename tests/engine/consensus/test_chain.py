@@ -309,13 +309,13 @@ def test_most_work_wins_and_not_the_most_blocks() -> None:
     first = block_on(START, digests=(b"h" * 32,))
     good = (block_on(first, nonce) for nonce in range(1_000))
     standing = FakePowLedger(4).standing()
-    second = next(block for block in good if isinstance(hard.rule.judge(block.header, START, standing), int))
+    second = next(block for block in good if isinstance(hard.rule.validate(block.header, START, standing), int))
     effects = harness.feed(first, second)
     assert not kinds(effects, HeadMoved), "1 + 4 is not more than 5"
     third = next(
         block
         for block in (block_on(second, nonce) for nonce in range(1_000))
-        if isinstance(hard.rule.judge(block.header, START, standing), int)
+        if isinstance(hard.rule.validate(block.header, START, standing), int)
     )
     [moved] = kinds(harness.feed(third), HeadMoved)
     assert moved.head.weight == 9

@@ -303,7 +303,7 @@ def run_schedule(
     n = n or (4, 4, 5, 7)[seed % 4]
     world = ChainWorld(engine, n, seed=seed, engine_class=engine_class)
     dice = world.random
-    villains = dice.sample(range(n), dice.randint(0, max_faulty_weight(n)) if clears else max_faulty_weight(n))
+    byzantine_nodes = dice.sample(range(n), dice.randint(0, max_faulty_weight(n)) if clears else max_faulty_weight(n))
     weather = NetworkFaults(
         loss=dice.choice((0.0, 0.05, 0.3)),
         slowest_ms=dice.choice((100, 900, 3_000)),
@@ -316,8 +316,8 @@ def run_schedule(
         from_ms = dice.randint(0, BAD_MS)
         weather.partitions.append((from_ms, from_ms + dice.randint(2_000, 15_000), dice.getrandbits(n)))
     world.link = weather
-    honest = [seat for seat in world.seats if seat.index not in villains]
-    for index in villains:
+    honest = [seat for seat in world.seats if seat.index not in byzantine_nodes]
+    for index in byzantine_nodes:
         if dice.random() < 0.8 or not clears:
             weather.twins[index] = world.add_twin(world.seats[index])
             world.start([world.seats[index], weather.twins[index]])
@@ -349,7 +349,9 @@ def run_schedule(
         for found in seat.evidence:
             culprit = check_evidence(found.first, found.second, NETWORK, lambda epoch: None)
             assert not isinstance(culprit, str), culprit
-            assert culprit.key in {world.seats[index].key for index in villains}, "evidence against an honest one"
+            assert culprit.key in {world.seats[index].key for index in byzantine_nodes}, (
+                "evidence against an honest one"
+            )
             assert Evidence.decode(Evidence(found.kind, found.first, found.second).encode())
     if clears:
         assert min(seat.finals[-1].height for seat in honest) > height, "no progress after the weather cleared"

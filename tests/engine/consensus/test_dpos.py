@@ -67,14 +67,14 @@ def test_each_fault_has_its_own_reason(
 ) -> None:
     header = header_of(proof, keypair=keypair, slot=slot)
     assert RULE.form(header) is None
-    assert RULE.judge(header, START, standing(due)) == reason
+    assert RULE.validate(header, START, standing(due)) == reason
 
 
 def test_an_unknown_producer_is_distinguished_from_a_delegate_in_the_wrong_slot() -> None:
     stranger = keypairs_of(6)
     outsider = next(keypair for keypair in stranger if keypair not in KEYS)
     header = make_block(START, outsider, DposProof(1, PROMISED).encode(), slot=1).header
-    assert RULE.judge(header, START, standing()) == "wrong_proposer"
+    assert RULE.validate(header, START, standing()) == "wrong_proposer"
 
 
 @pytest.mark.parametrize(
@@ -109,10 +109,10 @@ def test_only_the_key_holder_can_recover_a_secret() -> None:
     """Nothing is kept for it: the key and the slot are enough, so it survives the loss of the disk."""
     committed = DposProof.decode(RULE.prove(standing(), ProducerTurn(1, 0), START, 1, KEYS[1])).commitment
     later = RULE.prove(standing(committed), ProducerTurn(9, 0), START, 2, KEYS[1])
-    assert RULE.judge(header_of(later, slot=9), START, standing(committed)) == 1
+    assert RULE.validate(header_of(later, slot=9), START, standing(committed)) == 1
     other_network = DposRule(CLOCK, b"othernet").prove(standing(committed), ProducerTurn(9, 0), START, 2, KEYS[1])
     assert DposProof.decode(other_network).reveal == b""
-    assert RULE.judge(header_of(other_network, slot=9), START, standing(committed)) == "reveal_missing"
+    assert RULE.validate(header_of(other_network, slot=9), START, standing(committed)) == "reveal_missing"
     commitments = {
         DposProof.decode(RULE.prove(standing(), ProducerTurn(slot, 0), START, 1, keypair)).commitment
         for slot in range(20)
@@ -180,7 +180,7 @@ def test_withholding_a_secret_means_leaving_the_slot_and_chooses_between_two_ord
         key = next(keypair for keypair in KEYS if keypair.public_key == after.producer(slot))
         proof = RULE.prove(after.standing(), ProducerTurn(slot, 0), parent, parent.height + 1, key)
         block = make_block(parent, key, proof, slot=slot, time_ms=CLOCK.start_ms(slot) + 1)
-        assert RULE.judge(block.header, parent, after.standing()) == 1
+        assert RULE.validate(block.header, parent, after.standing()) == 1
         after, parent = after.after(block), BlockRef.of(block.header)
     last = next(keypair for keypair in KEYS if keypair.public_key == after.producer(11))
     standing_now = after.standing()
@@ -190,7 +190,7 @@ def test_withholding_a_secret_means_leaving_the_slot_and_chooses_between_two_ord
     shown = DposProof.decode(opened.header.proof)
     assert commitment_to(shown.reveal) == due
     hidden = make_block(parent, last, replace(shown, reveal=b"").encode(), slot=11)
-    assert RULE.judge(hidden.header, parent, standing_now) == "reveal_missing"
+    assert RULE.validate(hidden.header, parent, standing_now) == "reveal_missing"
     assert after.after(opened).order(3) != after.order(3), "with its secret, or without: one bit"
 
 

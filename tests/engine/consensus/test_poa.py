@@ -44,7 +44,7 @@ def validate_block(
     block = make_block(
         parent, KEYS[keypair], poa_proof(confirm_from), slot=slot, time_ms=CLOCK.start_ms(slot) + late_ms
     )
-    return RULE.form(block.header) or RULE.judge(block.header, parent, STANDING)
+    return RULE.form(block.header) or RULE.validate(block.header, parent, STANDING)
 
 
 def test_a_block_in_turn_weighs_two_and_confirms() -> None:

@@ -76,7 +76,7 @@ def test_a_producer_cannot_grind_its_winning_chance() -> None:
     for at in range(20):
         time_ms = CLOCK.start_ms(9) + at
         header = make_block(START, KEYS[0], name, slot=9, time_ms=time_ms, digests=(bytes([at]) * 32,)).header
-        verdicts.add(RULE.judge(header, START, table))
+        verdicts.add(RULE.validate(header, START, table))
     assert len(verdicts) == 1
 
 
@@ -99,7 +99,7 @@ def test_a_wrong_stake_has_its_own_reason(reason: str | int, row: bytes, base_ta
     )
     header = make_block(START, KEYS[0], sha256(row).digest(), slot=3).header
     assert RULE.form(header) is None
-    assert RULE.judge(header, START, table) == reason
+    assert RULE.validate(header, START, table) == reason
     assert RULE.form(make_block(START, KEYS[0], b"short", slot=3).header) == "malformed_proof"
 
 
@@ -117,7 +117,7 @@ def test_the_next_turn_is_a_winning_slot_of_the_oldest_stake() -> None:
     turn = RULE.turn(table, START, KEYS[0].public_key, 0, 0)
     assert turn is not None
     header = make_block(START, KEYS[0], turn.proof, slot=turn.slot or 1).header
-    assert turn.slot == 0 or isinstance(RULE.judge(header, START, table), int)
+    assert turn.slot == 0 or isinstance(RULE.validate(header, START, table), int)
     assert RULE.turn(standing(0, a=Stake(30, 0, KEYS[0].public_key)), START, KEYS[0].public_key, 0, 0) is None
     both = standing(EVERYTHING, a=Stake(30, 0, KEYS[0].public_key), b=Stake(60, 0, KEYS[0].public_key))
     best = RULE.turn(both, START, KEYS[0].public_key, 7, 0)

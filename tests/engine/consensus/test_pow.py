@@ -74,9 +74,9 @@ def test_nonces_found_by_the_search_pass_validation() -> None:
     assert nonce is not None
     header = replace(template.header, proof=nonce.to_bytes(8, "big"))
     assert work_hash(header) <= TARGET
-    assert RULE.judge(header, START, PowEligibility(TARGET)) == 32
-    assert RULE.judge(header, START, PowEligibility(work_hash(header))) == weight_of_target(work_hash(header))
-    assert RULE.judge(header, START, PowEligibility(work_hash(header) - 1)) == "not_enough_work"
+    assert RULE.validate(header, START, PowEligibility(TARGET)) == 32
+    assert RULE.validate(header, START, PowEligibility(work_hash(header))) == weight_of_target(work_hash(header))
+    assert RULE.validate(header, START, PowEligibility(work_hash(header) - 1)) == "not_enough_work"
     assert RULE.form(replace(header, proof=bytes(9))) == "malformed_proof"
 
 

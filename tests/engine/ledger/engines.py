@@ -31,7 +31,7 @@ from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.hashing import COMMITMENT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import LIMITS, account, genesis, header, key
 
 PRODUCERS = ("node-0", "node-1", "node-2", "node-3")

@@ -24,7 +24,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.names import AssetKind, account_of_key
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.core import form_values
 from tests.engine.ledger.parameter_changes import change
 from tests.market.market_world import BOND, DAY_MS, LIMITS, World, account, genesis

@@ -19,7 +19,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.names import account_of_key, stake_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.ledger.engines import PRODUCERS, Chain, keys_of, network, seals_against, votes_against
 from tests.market.small_market import BOND, account, key
 from tests.sizes import sized

@@ -62,7 +62,7 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, asset_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 START_MS = 1_700_000_000_000
 SHARE, CASH = asset_id("DE0005140008@CSDC"), asset_id("CNY@BANK")

@@ -75,13 +75,13 @@ def test_a_leader_that_baits_its_successor_voids_one_turn_and_gets_all_the_blame
         if seats.signer_index(each.identity.node_key) == seats.leader(seats.signer_index(faulty.identity.node_key) + 1)
     )
     victims_session = next(number for number, route in faulty._routes.items() if route.peer is victim)
-    send = faulty._obey
+    send = faulty._apply_effects
 
     def is_hidden(effect):
         message = decode_message(effect.payload) if hasattr(effect, "payload") else None
         return isinstance(message, ProposalMessage) and effect.session != victims_session
 
-    faulty._obey = lambda effects: send([effect for effect in effects if not is_hidden(effect)])
+    faulty._apply_effects = lambda effects: send([effect for effect in effects if not is_hidden(effect)])
     victim.tamper = lambda payload: (
         None if is_resent(payload, seats.signer_index(faulty.identity.node_key)) else payload
     )
@@ -181,7 +181,7 @@ def test_a_slow_collector_that_passes_delays_nobody_for_long_and_shifts_no_blame
         each.peer.configure(SpareCoresSet(0))  # So votes are collected.
     trial.offer(19, 0.5, 0)
     *honest, faulty = validators
-    engine, send, passes = faulty.peer.node.simplex, faulty._obey, {}
+    engine, send, passes = faulty.peer.node.simplex, faulty._apply_effects, {}
     pass_always(faulty)
 
     def deliver(effect, after_us):
@@ -201,7 +201,7 @@ def test_a_slow_collector_that_passes_delays_nobody_for_long_and_shifts_no_blame
         for key in [key for key in passes if not passes_late or key[0] <= engine.view]:
             deliver(passes.pop(key), 0)  # If it is late, the votes for the view before have reached their collector.
 
-    faulty._obey = send_late
+    faulty._apply_effects = send_late
     trial.offer(19, 4, 0, origins=3)
     assert trial.offer(19, 2, 0, origins=3).percentile_ms(0.5) < 50
     assert not any(

@@ -30,7 +30,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord
 from p2pledger.primitives.chain.transactions import Define, Issue, SetFinality, Transaction, Transfer
 from p2pledger.primitives.chain.versions import FIRST_RULES
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.network.small_network import (
     ACCOUNTS,
     CLIENT_KEY,

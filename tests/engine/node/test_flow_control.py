@@ -25,7 +25,7 @@ def test_the_backlog_is_limited_to_one_second_of_throughput() -> None:
 
 
 def test_blocks_shrink_to_the_execution_budget_and_grow_when_full() -> None:
-    room = BlockSizeLimit(most_bytes=4 * MIB, least_bytes=MIB // 4, patience_ms=250)
+    room = BlockSizeLimit(most_bytes=4 * MIB, least_bytes=MIB // 4, timeout_ms=250)
     room.record_execution(4 * MIB, took_ms=1_000)
     assert room.size_bytes == MIB
     room.record_execution(MIB // 100, took_ms=1)

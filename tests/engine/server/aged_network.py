@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Issue, SetValidators, approval_message
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,

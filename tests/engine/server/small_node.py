@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 BANK_KEY = Keypair.from_seed(b"bank".ljust(32))
 BANK = genesis_account_id("bank")
@@ -59,10 +59,10 @@ def make_directory(root: Path, genesis: Genesis, index: int, /, **settings: Any)
 
 @asynccontextmanager
 async def running(
-    *configs: ServerConfig, patience_s: float = TIMEOUT_S, **options: Any
+    *configs: ServerConfig, max_wait_s: float = TIMEOUT_S, **options: Any
 ) -> AsyncIterator[list[RunningServer]]:
     """Nodes that know each other, stopped in good order at the end."""
-    with trio.fail_after(patience_s):
+    with trio.fail_after(max_wait_s):
         async with trio.open_nursery() as nursery:
             servers = [await nursery.start(partial(serve, config, **options)) for config in configs]
             ports = {

@@ -6,7 +6,7 @@ from __future__ import annotations
 class Silent:
     """A ``Progress``."""
 
-    def say(self, sentence: str) -> None:
+    def echo(self, sentence: str) -> None:
         pass
 
     def show(self, elapsed_s: float, expected_s: float, done: int) -> None:

@@ -17,7 +17,7 @@ from p2pledger.lab.bench.capacity.probes import Load, load_after
 from p2pledger.lab.bench.capacity.rotation_search import search_by_turn
 from p2pledger.lab.bench.capacity.saturation import Saturated
 from p2pledger.lab.bench.capacity.settings import DEFAULT_SIZES, FOUR_REGIONS, Settings, interval_parameters
-from p2pledger.lab.bench.capacity.verdict import judge
+from p2pledger.lab.bench.capacity.verdict import validate
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.propagation import BlockTimes, stale_share
 from p2pledger.lab.bench.settlement_run import Plan
@@ -43,7 +43,7 @@ def probe(**changes: Any) -> dict[str, Any]:
 
 
 def test_one_that_keeps_everything_passes() -> None:
-    assert judge(probe(), 0.9, 1_000) == []
+    assert validate(probe(), 0.9, 1_000) == []
 
 
 @pytest.mark.slow
@@ -66,16 +66,16 @@ def test_one_that_keeps_everything_passes() -> None:
     ],
 )
 def test_one_that_breaks_a_condition_says_which(changes: dict[str, Any], fill: float, why: str) -> None:
-    [found] = judge(probe(**changes), fill, 1_000)
+    [found] = validate(probe(**changes), fill, 1_000)
     assert why in found
 
 
 def test_what_was_committed_after_its_client_gave_up_is_late() -> None:
     late = Histogram.of(5_000_000, [100_000] * 999 + [5_000_001])
-    [found] = judge(probe(latencies=b64encode(late.encode()).decode()), 0.9, 1_000)
+    [found] = validate(probe(latencies=b64encode(late.encode()).decode()), 0.9, 1_000)
     assert found == "1 orders were not committed before the drain limit"
     nothing = Histogram(5_000_000, over=20)
-    assert "p99 is > 5000 ms" in judge(probe(latencies=b64encode(nothing.encode()).decode()), 0.9, 1_000)
+    assert "p99 is > 5000 ms" in validate(probe(latencies=b64encode(nothing.encode()).decode()), 0.9, 1_000)
 
 
 class SmallNetwork:

@@ -51,7 +51,7 @@ def test_one_unit_less_than_the_funding_is_too_little(
 
     monkeypatch.setattr(day, "funding_for", less)
     with pytest.raises(AssertionError):
-        list(day.measure(write(tmp_path, ROW), [3], every_minutes=60, limit=6, seed=1, say=print))
+        list(day.measure(write(tmp_path, ROW), [3], every_minutes=60, limit=6, seed=1, echo=print))
 
 
 @pytest.mark.slow

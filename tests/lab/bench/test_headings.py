@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger.lab.bench import finality, gossip
 from p2pledger.lab.bench.capacity.verdict import empty_row
-from p2pledger.lab.bench.headings import cell_text, heading, telling_columns
+from p2pledger.lab.bench.headings import cell_text, heading, informative_columns
 from p2pledger.lab.bench.plots import Line, plot, standalone_svg
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.results import Results
@@ -42,13 +42,13 @@ def test_no_column_of_any_measurement_keeps_the_name_that_programs_use() -> None
 
 def test_an_interval_stands_in_the_cell_of_its_figure() -> None:
     row = {"p50_ms": 12.345, "p50_low_ms": 11.111, "p50_high_ms": 13.99, "delivered_share": 0.999, "runs": 1_500}
-    assert telling_columns([row]) == ["p50_ms", "delivered_share", "runs"]
-    assert [cell_text(row, name) for name in telling_columns([row])] == ["12.35 (11.1 to 14)", "99.9", "1,500"]
+    assert informative_columns([row]) == ["p50_ms", "delivered_share", "runs"]
+    assert [cell_text(row, name) for name in informative_columns([row])] == ["12.35 (11.1 to 14)", "99.9", "1,500"]
 
 
 def test_what_says_nothing_has_no_column_but_a_verdict_has() -> None:
     rows = [{"rejected": 0, "refused": None, "why": "", "passed": False, "blocks": 0}, {"blocks": 3, "passed": True}]
-    assert telling_columns(rows) == ["passed", "blocks"]
+    assert informative_columns(rows) == ["passed", "blocks"]
     assert [cell_text(row, "passed") for row in rows] == ["no", "yes"]
 
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from p2pledger.cli.measurement.bench_options import tell
+from p2pledger.cli.measurement.bench_options import print_results
 from p2pledger.lab.bench.capacity.verdict import why_unusable
 from p2pledger.lab.bench.finality import rows_of
 from p2pledger.lab.bench.histogram import Histogram
@@ -100,7 +100,7 @@ def test_runs_and_generators_count_together():
 
 def test_the_table_and_the_page_keep_the_other_figures(tmp_path, capsys):
     found = results(tmp_path / "r", paused(6, (4, 4.3)))
-    tell(found, as_json=False)
+    print_results(found, as_json=False)
     printed = capsys.readouterr()
     assert "median" in printed.out
     assert "fixed:6, withheld for the generator's lag: 99th percentile (ms)" in printed.out

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from p2pledger.lab.bench import finality
-from p2pledger.lab.bench.capacity.verdict import judge
+from p2pledger.lab.bench.capacity.verdict import validate
 from p2pledger.lab.bench.order_desk import NO_TRADE
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.tally import Tally
@@ -29,7 +29,7 @@ def test_such_a_run_leaves_the_latencies_of_the_others() -> None:
 
 
 def test_a_capacity_probe_names_the_unexpected_reasons() -> None:
-    assert "70 orders were rejected (not_permitted)" in judge(REFUSED | {"expected": {"order_stops": 20}}, 1.0, 100)
+    assert "70 orders were rejected (not_permitted)" in validate(REFUSED | {"expected": {"order_stops": 20}}, 1.0, 100)
 
 
 def test_an_expected_refusal_is_rejected_and_any_other_end_of_it_is_a_fault() -> None:

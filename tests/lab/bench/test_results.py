@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.measurement.bench import bench_rerun
-from p2pledger.cli.measurement.bench_options import show, tell
+from p2pledger.cli.measurement.bench_options import print_results, show
 from p2pledger.cli.measurement.compare import bench_compare
 from p2pledger.cli.output import command
 from p2pledger.lab.bench import finality
@@ -96,7 +96,7 @@ def test_a_generator_that_was_late_has_no_figures_of_the_ledger() -> None:
 
 @pytest.mark.parametrize(("lag_p99_ms", "is_late"), [(5.0, False), (5.1, True)])
 def test_missing_latencies_are_explained(tmp_path: Path, capsys, lag_p99_ms: float, is_late: bool) -> None:
-    tell(results(tmp_path / "r", run("fixed:10", [100.0], lag_p99_ms=lag_p99_ms)), as_json=False)
+    print_results(results(tmp_path / "r", run("fixed:10", [100.0], lag_p99_ms=lag_p99_ms)), as_json=False)
     assert ("Use an idle machine" in capsys.readouterr().err) == is_late
 
 
@@ -163,7 +163,7 @@ def test_a_wrong_result_and_a_regression_end_with_one(tmp_path: Path, capsys: py
     with pytest.raises(SystemExit, match="1"):
         command(show)(after, as_json=True)
     assert json.loads(capsys.readouterr().out.splitlines()[-1])["rows"][0]["correct"] is False
-    assert not tell(after, as_json=False)
+    assert not print_results(after, as_json=False)
     told = capsys.readouterr().out
     assert "correct" in told
     assert told.splitlines()[-2].endswith(" no")
@@ -174,9 +174,9 @@ def test_an_incorrect_run_fails_a_capacity_search_although_it_has_no_row(tmp_pat
     monkeypatch.setattr("p2pledger.lab.bench.report.write_report", lambda found: found.folder)
     found = results(tmp_path / "a", run("fixed:10", [5]))
     found.kind, found.rows = "capacity", []
-    assert tell(found, as_json=True)
+    assert print_results(found, as_json=True)
     found.add_run(run("fixed:10", [5], faults=["the state roots differ"]))
-    assert not tell(found, as_json=True)
+    assert not print_results(found, as_json=True)
     assert "the state roots differ" in capsys.readouterr().err
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.cli.measurement.bench_options import tell
+from p2pledger.cli.measurement.bench_options import print_results
 from p2pledger.client.access.consortium import node_directory
 from p2pledger.engine.network.tracing import format_trace_line, header_line
 from p2pledger.engine.node.effects import Stage, TraceMark
@@ -94,6 +94,6 @@ def test_stages_are_printed_and_plotted(tmp_path: Path, capsys: pytest.CaptureFi
     stored = run("fixed:10", [28.0], stages=breakdown(tmp_path, EVENTS))
     found = results(tmp_path / "results", stored)
     found.finish(found.rows, {"stages": stage_rows("fixed:10", [stored])})
-    tell(found, as_json=False)
+    print_results(found, as_json=False)
     assert capsys.readouterr().out.splitlines()[-1].split() == ["fixed:10", "p50", "1", *"1234567", "28"]
     assert "<title>finalise: 6</title>" in page(found)

@@ -57,7 +57,7 @@ def lived(engine: str, seed: int, latency_ms: int, seconds: int) -> Run:
         jitter_us=250 * latency_ms,
         skew_ms=(0,),
         sync_us=800,
-        villains=(),
+        byzantine_nodes=(),
         faults=(),
         orders=0,
         clients=0,
@@ -142,7 +142,7 @@ def test_marks_change_nothing_in_a_world() -> None:
 @pytest.mark.slow
 def test_votes_are_marked_when_the_disk_has_let_them_go() -> None:
     """Under simplex a marked vote of a block is one that left, when its disk had it."""
-    scenario = replace(Scenario.draw(5, 3), validators=4, faults=(), villains=())
+    scenario = replace(Scenario.draw(5, 3), validators=4, faults=(), byzantine_nodes=())
     run = Run(scenario, traces=True)
     run.live()
     timelines = run.world.timelines()

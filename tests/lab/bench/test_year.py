@@ -102,7 +102,7 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
 @pytest.mark.slow
 def test_an_interrupted_run_keeps_its_days(tmp_path):
     class Interrupting(Silent):
-        def say(self, sentence):
+        def echo(self, sentence):
             if sentence.startswith("day 3"):
                 raise KeyboardInterrupt
 

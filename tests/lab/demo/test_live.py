@@ -22,7 +22,7 @@ class Terminal(io.StringIO):
 def test_lines_come_every_few_seconds_and_without_escapes() -> None:
     file = io.StringIO()
     view = PlainView(file)
-    view.say("starting")
+    view.echo("starting")
     view.show(SNAPSHOT)
     view.show(SNAPSHOT)
     view.close()
@@ -41,7 +41,7 @@ def test_no_finality_is_shown_while_no_trade_becomes_final() -> None:
 def test_a_live_view_shows_nodes_and_trades() -> None:
     file = Terminal()
     view = LiveView(file)
-    view.say("killed CSDC (SIGKILL)")
+    view.echo("killed CSDC (SIGKILL)")
     view.show(SNAPSHOT)
     shown = file.getvalue()
     view.close()

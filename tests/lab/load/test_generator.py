@@ -51,7 +51,7 @@ class FakeLedger:
         self._sessions.append(session)
         yield session
 
-    async def tell_all(self, data: bytes, delay_s: float) -> None:
+    async def send_to_all(self, data: bytes, delay_s: float) -> None:
         await trio.sleep(delay_s)
         for session in self._sessions:
             session.sender.send_nowait(self.final[data])
@@ -101,7 +101,7 @@ async def play(
     ledger = FakeLedger(answer)
     load = Load(
         iter(orders(count)), moments=[number / rate_per_s for number in range(count)], nodes=2, gateways=2,
-        connect=ledger.connect, patience_s=30.0,
+        connect=ledger.connect, max_wait_s=30.0,
     )  # fmt: skip
     await load.sign_ahead()
     async with trio.open_nursery() as nursery:
@@ -178,7 +178,7 @@ async def test_an_order_that_is_refused_twice_in_one_message_ends_once(autojump_
         if data in ledger.final:
             return Reason.EXPIRED, None
         ledger.final[data] = Outcome(data, 1, Reason.BLOCK_FULL)
-        ledger.nursery.start_soon(ledger.tell_all, data, 0.1)
+        ledger.nursery.start_soon(ledger.send_to_all, data, 0.1)
         return 0, None
 
     load, ledger = await play(answer, count=1)
@@ -325,7 +325,7 @@ async def test_overload_wastes_a_bounded_number_of_attempts_and_passes(autojump_
     ledger = FakeLedger(limited)
     ledger.retry_after_ms = 400
     load = Load(
-        iter(orders(7_000)), moments=moments, nodes=1, gateways=1, connect=ledger.connect, patience_s=10.0, slot_s=0.05
+        iter(orders(7_000)), moments=moments, nodes=1, gateways=1, connect=ledger.connect, max_wait_s=10.0, slot_s=0.05
     )
     await load.sign_ahead()
     async with trio.open_nursery() as ledger.nursery:
@@ -348,7 +348,7 @@ async def test_one_busy_answer_long_ago_drops_no_order_of_a_later_outage(autojum
             return (Reason.NOT_READY, None) if 60 <= trio.current_time() - load.started_s < 82 else (0, 0.1)
 
         ledger = FakeLedger(answer)
-        load = Load(iter(orders(90)), moments=range(90), nodes=1, gateways=1, connect=ledger.connect, patience_s=30.0)
+        load = Load(iter(orders(90)), moments=range(90), nodes=1, gateways=1, connect=ledger.connect, max_wait_s=30.0)
         await load.sign_ahead()
         async with trio.open_nursery() as ledger.nursery:
             await load.run()
@@ -371,7 +371,7 @@ async def test_a_long_run_holds_only_the_orders_near_their_time(autojump_clock: 
 
     load = Generator(
         taken(), moments=[number / 10 for number in range(200)], nodes=1, gateways=1, connect=ledger.connect,
-        patience_s=1, signed_ahead_s=2, remembered_s=3,
+        max_wait_s=1, signed_ahead_s=2, remembered_s=3,
     )  # fmt: skip
     load.on_forgotten = lambda flight: forgotten.append(flight.number)
     await load.run(start_s)

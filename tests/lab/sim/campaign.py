@@ -23,7 +23,7 @@ from p2pledger.lab.sim.scenario import DEGRADATIONS, FAULTS, Scenario
 from p2pledger.lab.sim.storage_faults import EXPECTED, USUAL
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.lab.sim.walk import draw_scenario, run_walk
 
 COMMAND = "python -m tests.lab.sim.campaign"

@@ -23,7 +23,7 @@ def calm(seed: int, engine: str = "simplex") -> Scenario:
         drift_ppm=(),
         latency_us=min(drawn.latency_us, 10_000),
         distribution="uniform",
-        villains=(),
+        byzantine_nodes=(),
         faults=(),
         orders=12,
         idle_s=min(drawn.idle_s, 600),
@@ -39,7 +39,7 @@ def split(seed: int, *, quorum: int | None) -> Scenario:
     )
     return replace(
         calm(seed),
-        villains=(("node-1", "equivocator"),),
+        byzantine_nodes=(("node-1", "equivocator"),),
         faults=(Fault("partition", 1_000, 2_500_000, other_half),),
         quorum=quorum,
         bound_s=30 if quorum is None else 3,

@@ -59,7 +59,7 @@ def test_a_majority_of_the_stake_is_not_reported_as_harmless(behaviour, result):
 @pytest.mark.parametrize("is_above", [False, True])
 def test_a_run_that_fails_another_check_has_not_held(monkeypatch, checker, is_above):
     violation = Violation(1, checker, "planted")
-    monkeypatch.setattr(attacks, "judge", lambda evidence: [violation])
+    monkeypatch.setattr(attacks, "validate", lambda evidence: [violation])
     found = attacks.attack("simplex", "replayer", range(1, 2), is_above=is_above)
     assert (found.results, found.violations) == ({"broken": 1}, (violation,))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS
-from p2pledger.lab.sim.checkers import judge_beyond
+from p2pledger.lab.sim.checkers import validate_beyond
 from p2pledger.lab.sim.checkers.agreement import check_agreement
 from p2pledger.lab.sim.checkers.alarm import check_alarm, has_alarm
 from p2pledger.lab.sim.run import Run
@@ -18,7 +18,7 @@ def test_two_ledgers_raise_the_alarm(engine: str, seeds: tuple[int, ...]) -> Non
     broken = 0
     for seed in seeds:
         evidence = Run(Scenario.draw(seed, engine=engine, beyond=True)).live()
-        assert judge_beyond(evidence) == []
+        assert validate_beyond(evidence) == []
         if check_agreement(evidence):
             broken += 1
             assert has_alarm(evidence)

@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pledger.cli.measurement.sim import app
-from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.checkers import validate
 from p2pledger.lab.sim.checkers.books import replay
 from p2pledger.lab.sim.checkers.debts import audit
 from p2pledger.lab.sim.evidence import Evidence
@@ -43,11 +43,11 @@ def alone(seed: int, engine: str = "simplex") -> Evidence:
     scenario = Scenario.draw(seed, 1, engine=engine, business=True)
     quick = {"latency_us": 200, "jitter_us": 0, "sync_us": 300, "turn_us": 0, "orders": 0, "idle_s": 0, "clients": 1}
     bound_s = 30 if engine == "simplex" else scenario.bound_s
-    return Run(replace(scenario, validators=1, villains=(), faults=(), bound_s=bound_s, **quick)).live()
+    return Run(replace(scenario, validators=1, byzantine_nodes=(), faults=(), bound_s=bound_s, **quick)).live()
 
 
 def findings(evidence: Evidence) -> str:
-    return "\n".join(f"{violation.checker}: {violation.detail}" for violation in judge(evidence))
+    return "\n".join(f"{violation.checker}: {violation.detail}" for violation in validate(evidence))
 
 
 sound = cache(alone)
@@ -110,7 +110,7 @@ def test_an_error_in_a_task_is_a_violation_even_if_it_is_contained(monkeypatch, 
 @pytest.mark.slow
 def test_an_authority_that_equivocates_during_the_business_is_convicted():
     scenario = Scenario.draw(0, 60, engine="poa", business=True)
-    assert not run_scenario(replace(scenario, villains=(("node-1", "equivocator"),), idle_s=0)).violations
+    assert not run_scenario(replace(scenario, byzantine_nodes=(("node-1", "equivocator"),), idle_s=0)).violations
 
 
 @pytest.mark.slow

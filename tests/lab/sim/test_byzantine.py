@@ -7,7 +7,7 @@ from dataclasses import replace
 import msgpack
 import pytest
 
-from p2pledger.lab.sim.byzantine import disguise, villains_of
+from p2pledger.lab.sim.byzantine import byzantine_kinds_of, disguise
 from p2pledger.lab.sim.byzantine.producers import Grinder
 from p2pledger.lab.sim.run import Run, run_scenario
 from tests.lab.sim.scenarios import calm
@@ -29,9 +29,9 @@ def frames_of(run: Run, name: str, transcript: list[tuple[str, int]]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", villains_of("simplex"))
+@pytest.mark.parametrize("kind", byzantine_kinds_of("simplex"))
 def test_one_villain_of_four_breaks_nothing(kind: str) -> None:
-    assert not run_scenario(replace(calm(1), villains=(("node-2", kind),))).violations
+    assert not run_scenario(replace(calm(1), byzantine_nodes=(("node-2", kind),))).violations
 
 
 @pytest.mark.slow
@@ -49,7 +49,7 @@ def test_one_villain_of_four_breaks_nothing(kind: str) -> None:
     ],
 )
 def test_one_villain_of_five_breaks_no_chain(engine: str, kind: str) -> None:
-    assert not run_scenario(replace(calm(1, engine), villains=(("node-2", kind),))).violations
+    assert not run_scenario(replace(calm(1, engine), byzantine_nodes=(("node-2", kind),))).violations
 
 
 @pytest.mark.slow
@@ -58,14 +58,14 @@ def test_grinding_gains_little() -> None:
     """It keeps blocks back, and its share of the final blocks does not exceed its share of the stake by much."""
     made = final = kept = 0
     for seed in range(3):
-        run = Run(replace(calm(seed, "pos"), villains=(("node-2", "grinding"),)))
+        run = Run(replace(calm(seed, "pos"), byzantine_nodes=(("node-2", "grinding"),)))
         run.live()
         villain = run.world.machines["node-2"]
         chain = {claim.height: claim.block for claim in run.evidence.finals}
         for block in chain.values():
             final += 1
             made += msgpack.unpackb(run.evidence.blocks[block])[0][7] == villain.keypair.public_key
-        grinder = run.villains["node-2"]
+        grinder = run.byzantine_nodes["node-2"]
         assert isinstance(grinder, Grinder)
         kept += grinder.kept
     assert kept > 0
@@ -74,7 +74,7 @@ def test_grinding_gains_little() -> None:
 
 @pytest.mark.slow
 def test_the_silent_one_says_nothing_to_validators() -> None:
-    run, heard = Run(replace(calm(1), villains=(("node-2", "silent"),))), []
+    run, heard = Run(replace(calm(1), byzantine_nodes=(("node-2", "silent"),))), []
     frames_of(run, "node-2", heard)
     run.live()
     assert not [entry for entry in heard if entry[0].startswith("node")]
@@ -82,7 +82,7 @@ def test_the_silent_one_says_nothing_to_validators() -> None:
 
 @pytest.mark.slow
 def test_the_withholder_votes_and_keeps_its_data() -> None:
-    run, heard = Run(replace(calm(1), villains=(("node-0", "withholder"),), clients=1)), []
+    run, heard = Run(replace(calm(1), byzantine_nodes=(("node-0", "withholder"),), clients=1)), []
     frames_of(run, "node-0", heard)
     run.live()
     types = {kind for target, kind in heard if target.startswith("node")}
@@ -93,7 +93,7 @@ def test_the_withholder_votes_and_keeps_its_data() -> None:
 
 @pytest.mark.slow
 def test_the_equivocator_proposes_two_blocks_for_one_view() -> None:
-    run = Run(replace(calm(1), villains=(("node-2", "equivocator"),)))
+    run = Run(replace(calm(1), byzantine_nodes=(("node-2", "equivocator"),)))
     proposed: dict[int, set[bytes]] = {}
     send = run.world.send
 

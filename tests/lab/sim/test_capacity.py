@@ -41,7 +41,7 @@ from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.market.trading import CancelTradingOrder
 from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.responses.packing import unpack
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import msgpack
 import pytest
 
-from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.checkers import validate
 from p2pledger.lab.sim.evidence import Evidence, FinalClaim, ProgressNotice, QueuePeak, RootClaim, VoteSent
 from p2pledger.lab.sim.run import Run
 from p2pledger.primitives.codec import encode
@@ -25,7 +25,7 @@ def honest() -> Evidence:
 
 
 def test_an_honest_run_is_found_honest(honest: Evidence) -> None:
-    assert judge(honest) == []
+    assert validate(honest) == []
     assert len(honest.finals) > 8
     assert len(honest.notices) > 8
     assert len(honest.states) == 4
@@ -206,5 +206,5 @@ def test_a_lie_is_found_by_its_checker(
 ) -> None:
     evidence = deepcopy(honest)
     lie(evidence)
-    found = [violation.detail for violation in judge(evidence) if violation.checker == checker]
+    found = [violation.detail for violation in validate(evidence) if violation.checker == checker]
     assert any(words in detail for detail in found), found

@@ -8,7 +8,7 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS
-from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.checkers import validate
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
 
@@ -20,7 +20,7 @@ def test_offers_expire_in_every_world_and_the_second_ledger_says_the_same(engine
     for seed in range(3 if engine == "simplex" else 1):
         run = Run(replace(Scenario.draw(seed, engine=engine), offers=12))
         evidence = run.live()
-        violations = judge(evidence)
+        violations = validate(evidence)
         assert not violations, "\n".join(map(str, violations))
         for machine in run.honest:
             assert machine.peer is not None

@@ -28,7 +28,7 @@ from tests.lab.sim.scenarios import calm
     ],
 )
 def test_only_the_byzantine_node_is_blamed(engine: str, kind: str, seed: int, fault: str) -> None:
-    run = Run(replace(calm(seed, engine), idle_s=0, villains=(("node-0", kind),)))
+    run = Run(replace(calm(seed, engine), idle_s=0, byzantine_nodes=(("node-0", kind),)))
     run.live()
     byzantine = run.world.machines["node-0"].keypair.public_key
     for machine in run.honest:

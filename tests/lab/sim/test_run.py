@@ -20,8 +20,8 @@ import pytest
 from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.sim.assumptions import ASSUMPTIONS
-from p2pledger.lab.sim.byzantine import villains_of
-from p2pledger.lab.sim.checkers import judge
+from p2pledger.lab.sim.byzantine import byzantine_kinds_of
+from p2pledger.lab.sim.checkers import validate
 from p2pledger.lab.sim.market import Market, Order
 from p2pledger.lab.sim.run import Run, run_scenario, run_seed
 from p2pledger.lab.sim.scenario import FAULTS, Fault, Scenario
@@ -62,12 +62,12 @@ def test_a_longer_life() -> None:
 def test_the_seeds_of_a_campaign_meet_every_fault_and_villain_inside_the_assumption(engine: str) -> None:
     scenarios = [Scenario.draw(seed, engine=engine) for seed in range(400)]
     assert {fault.kind for scenario in scenarios for fault in scenario.faults} == set(FAULTS)
-    assert {kind for scenario in scenarios for _, kind in scenario.villains} == set(villains_of(engine))
+    assert {kind for scenario in scenarios for _, kind in scenario.byzantine_nodes} == set(byzantine_kinds_of(engine))
     assert {scenario.profile for scenario in scenarios} == {"consortium", "public"}
     for scenario in scenarios:
         assumption = scenario.assumption
         numerator, denominator = assumption.share
-        lost = len(scenario.villains) + sum(fault.kind in ("wipe", "leave") for fault in scenario.faults)
+        lost = len(scenario.byzantine_nodes) + sum(fault.kind in ("wipe", "leave") for fault in scenario.faults)
         assert lost * denominator < scenario.validators * numerator, "more than the protocol promises to survive"
         longest_ms = assumption.longest_partition_ms(scenario.interval_ms, scenario.depth)
         for fault in scenario.faults:
@@ -80,7 +80,7 @@ def test_the_seeds_of_a_campaign_meet_every_fault_and_villain_inside_the_assumpt
 def test_a_public_network_may_shun_a_villain() -> None:
     """In the world of this seed an impersonator offends until nobody takes it in: no breach of admission."""
     scenario = Scenario.draw(24, engine="poa")
-    assert (scenario.profile, scenario.villains) == ("public", (("node-3", "impersonator"),))
+    assert (scenario.profile, scenario.byzantine_nodes) == ("public", (("node-3", "impersonator"),))
     assert not run_scenario(scenario).violations
 
 
@@ -155,7 +155,7 @@ def test_an_order_at_two_nodes_is_told_with_the_height_at_which_it_was_executed(
 
         run.market.order = twice  # type: ignore[method-assign]
         evidence = run.live()
-        assert not judge(evidence)
+        assert not validate(evidence)
         repeated += len(evidence.notices) - len({notice.transaction for notice in evidence.notices})
     assert repeated
 
@@ -253,7 +253,7 @@ def test_a_network_around_the_world_settles_and_comes_to_rest(
     seed: int, undo_fix: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without its fix, each run never rests. That proves that the seed still reaches its situation."""
-    monkeypatch.setattr("p2pledger.lab.sim.run._MOST_EVENTS", 12_000)
+    monkeypatch.setattr("p2pledger.lab.sim.run._MAX_EVENTS", 12_000)
     if seed == 11:  # Its schedule needs leaders that wait for their parent's notarisation.
         monkeypatch.setattr("p2pledger.engine.network.routes.Routes._adapt_to_distance", lambda routes: None)
     outcome = run_seed(seed, topology=Topology.parse(FAR_APART))

@@ -26,7 +26,7 @@ from tests.sizes import sized
 def changing() -> Scenario:
     """Return a network without faults that is upgraded, and in which a validator leaves and returns."""
     for seed in range(1, 1_000, 3):
-        drawn = replace(draw_scenario(seed), faults=(), villains=(), real_storage=False, idle_s=0, bound_s=30)
+        drawn = replace(draw_scenario(seed), faults=(), byzantine_nodes=(), real_storage=False, idle_s=0, bound_s=30)
         if (drawn.validators, drawn.profile) == (3, "consortium"):
             if [len(weights) for weights in WalkMarket(drawn).weights] == [3, 2, 3]:
                 return drawn
@@ -36,7 +36,7 @@ def changing() -> Scenario:
 def replacing() -> Scenario:
     """Return a network without faults in which a member replaces its node key."""
     drawn = (each for each in map(draw_scenario, range(0, 1_000, 3)) if each.replaced and each.validators == 4)
-    plain = (replace(each, faults=(), villains=(), real_storage=False, idle_s=0, bound_s=30) for each in drawn)
+    plain = (replace(each, faults=(), byzantine_nodes=(), real_storage=False, idle_s=0, bound_s=30) for each in drawn)
     return next(each for each in plain if len(WalkMarket(each).weights) == 1)
 
 

@@ -40,7 +40,7 @@ from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import DAY_MS, account
 from tests.market.small_market import key
 from tests.market.walk import cross_ledger, stage

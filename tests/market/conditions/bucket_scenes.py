@@ -16,7 +16,7 @@ from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnE
 from p2pledger.primitives.market.money import CancelPayment, PayAcross
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
 from tests.market.credit_world import SSE, sale, two_venues

@@ -12,10 +12,10 @@ from p2pledger.market.conditions.holders import (
     HolderSum,
     holder_count,
     is_counted,
-    judge,
     miscounts,
     promise,
     sum_of,
+    validate,
     withdraw,
 )
 from p2pledger.market.features.instruments import holder_rules
@@ -36,7 +36,7 @@ from p2pledger.primitives.market.instruments import (
 )
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BOND, World, account, founded
 from tests.market.trading import TODAY, at, instruct, leg, lock
 
@@ -200,12 +200,12 @@ def test_what_is_promised_counts_for_everybody_else(world: World) -> None:
     assert holder_count(books, BOND) == HolderSum(2, 1)
     assert miscounts(books) == []
     with pytest.raises(Refused) as refused:
-        judge(books, world.place, BOND, DAVE, 1, ALICE)
+        validate(books, world.place, BOND, DAVE, 1, ALICE)
     assert (refused.value.reason, refused.value.rule) == (Reason.HOLDER_LIMIT, NUMBER)
-    judge(books, world.place, BOND, CAROL, 1, ALICE)
+    validate(books, world.place, BOND, CAROL, 1, ALICE)
     withdraw(books, BOND, CAROL, 10)
     assert holder_count(books, BOND) == HolderSum(2)
-    judge(books, world.place, BOND, DAVE, 1, ALICE)
+    validate(books, world.place, BOND, DAVE, 1, ALICE)
 
 
 def test_settlement_keeps_the_promise_and_asks_nobody(world: World) -> None:
@@ -224,9 +224,9 @@ def test_promised_units_count_toward_the_share(world: World) -> None:
     world.do(rules(most_share_ppm=600_000), "csdc")
     books = world.books
     promise(books, BOND, BOB, 150)
-    judge(books, world.place, BOND, BOB, 50, ALICE)
+    validate(books, world.place, BOND, BOB, 50, ALICE)
     with pytest.raises(Refused) as refused:
-        judge(books, world.place, BOND, BOB, 51, ALICE)
+        validate(books, world.place, BOND, BOB, 51, ALICE)
     assert refused.value.rule == SHARE
 
 
@@ -257,11 +257,11 @@ def test_an_order_of_authority_is_counted_and_not_judged(world: World) -> None:
 
 def test_counting_has_a_bound_before_version_5(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.rules_version = 4
-    monkeypatch.setattr(holder_rules, "MOST_COUNTED", 1)
+    monkeypatch.setattr(holder_rules, "MAX_COUNTED", 1)
     world.refuse("holder_limit", rules(), "csdc", rule="at most 1 holdings can be counted at once")
-    monkeypatch.setattr(holder_rules, "MOST_COUNTED", 2)
+    monkeypatch.setattr(holder_rules, "MAX_COUNTED", 2)
     world.do(rules(), "csdc")
-    monkeypatch.setattr(holder_rules, "MOST_COUNTED", 1)
+    monkeypatch.setattr(holder_rules, "MAX_COUNTED", 1)
     world.refuse("holder_limit", rules(most_holders=1), "csdc")
     row = world.books.asset(BOND)
     assert row is not None

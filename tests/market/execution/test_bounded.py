@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.tables import Account, Asset, Holding, Party, Repla
 from p2pledger.market.conditions import held, permissions
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.holders import Counting, HolderSum, Merging, holder_count, sum_of
-from p2pledger.market.conditions.parties import MOST_ACCOUNTS, PartyAccount
+from p2pledger.market.conditions.parties import MAX_ACCOUNTS, PartyAccount
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.governance import members
 from p2pledger.market.features.instruments import holder_rules
@@ -278,7 +278,7 @@ def test_a_proposal_flags_a_bounded_number_of_accounts() -> None:
     world = council()
     world.checked = False
     with editing(world) as books:
-        for number in range(3 * (MOST_ACCOUNTS - 1)):
+        for number in range(3 * (MAX_ACCOUNTS - 1)):
             books.put(PartyAccount, (ALICE, BOB, CAROL)[number % 3] + number.to_bytes(32, "big"), PartyAccount())
     world.refuse("bad_proposal", proposal(*map(to.ExpelMember, (ALICE, BOB, CAROL))), "csdc")
     world.do(proposal(*map(to.ExpelMember, (ALICE, BOB))), "csdc")

@@ -38,7 +38,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BOND, CASH, ROLES, SHARE, World, account, founded, in_bulk, key
 from tests.market.small_market import altered
 from tests.market.trading import offer

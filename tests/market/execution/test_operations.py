@@ -29,7 +29,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.names import AssetKind, asset_id, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason, reason_message
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import (
     BOND,
     BOND_ACROSS,

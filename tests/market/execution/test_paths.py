@@ -36,7 +36,7 @@ from p2pledger.primitives.market.parties import (
     SetPermission,
     Tier,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.authority import by_authority, release
 from tests.market.features.corporate_actions.bonds import bond
 from tests.market.features.corporate_actions.servicing import coupon

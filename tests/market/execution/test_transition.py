@@ -36,7 +36,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import (
     BOND,
     BOND_ACROSS,

@@ -5,7 +5,7 @@ import zlib
 from contextlib import closing
 
 from p2pledger import core
-from p2pledger.market.history.packed import MOST_IN_BLOCK, RECENT
+from p2pledger.market.history.packed import MAX_IN_BLOCK, RECENT
 from p2pledger.market.index import run_writer, runs
 from p2pledger.market.index.layer import CHUNK_ENTRIES
 from p2pledger.market.index.legacy_layer import ADDED_TABLES
@@ -53,7 +53,7 @@ def content(index):
             for account in {account for _, account, _ in entries}
         },
         "counts": counts,
-        "streams": {stream: list(index.executions(stream, base, MOST_IN_BLOCK, 10**9)) for stream, _, _ in counts},
+        "streams": {stream: list(index.executions(stream, base, MAX_IN_BLOCK, 10**9)) for stream, _, _ in counts},
         "blocks": [(index.block_at(at), index.receipts(at), index.retirement(at)) for at in range(base + 1, last + 1)],
     }
 

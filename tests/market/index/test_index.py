@@ -52,7 +52,7 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
     config = make_directory(tmp_path, genesis, 0, index=True, snapshot_every=3)
     count = 0
     for run in range(2):
-        async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
+        async with running(config, max_wait_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
             if not run:
                 await open_books(client, genesis)
                 count += 1
@@ -86,7 +86,7 @@ async def test_a_waiting_reader_gets_a_block_without_the_timers_of_the_store(
     monkeypatch.setattr("p2pledger.engine.server.loop.driver._LAZY_COMMIT_S", 3_600)
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
+    async with running(config, max_wait_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         index = await connect_index(client)
         for salt in range(10, 20):
@@ -106,7 +106,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
     monkeypatch.setattr(state_store, "_WORK_PER_COST", 0)  # Only heights decide.
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, snapshot_every=10)
-    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
+    async with running(config, max_wait_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         height = 0
         while height < 360:
@@ -156,7 +156,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
 async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
+    async with running(config, max_wait_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         before = await (await connect_index(client)).account_events(BANK, Position(), wait_ms=20_000)
         [process] = indexes_of(config.directory)
@@ -191,7 +191,7 @@ async def test_a_node_without_one_says_what_to_do(tmp_path: Path) -> None:
 async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
+    async with running(config, max_wait_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         held: dict[int, bytes] = {}
         for at in range(4):
@@ -218,7 +218,7 @@ async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_pa
 async def test_an_index_answers_about_any_state_as_the_node_did(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
+    async with running(config, max_wait_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
 
         async def told(questions: Queries) -> list[Reply | Viewed[Any]]:

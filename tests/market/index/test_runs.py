@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.market.history.packed import MOST_IN_BLOCK
+from p2pledger.market.history.packed import MAX_IN_BLOCK
 from p2pledger.market.index import run_writer
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.store import Index
@@ -59,11 +59,11 @@ class Chain:
             (each.height, account, tuple(own)) for each in period for account, own in sorted(each.entries.items())
         ]
         assert [(*each[:2], tuple(each[2])) for each in reader.entries_between(first + 1, last)] == entries
-        found = reader.entries(ACCOUNTS[0], first, MOST_IN_BLOCK, 7)
+        found = reader.entries(ACCOUNTS[0], first, MAX_IN_BLOCK, 7)
         own = [entry for each in later for entry in each.entries.get(ACCOUNTS[0], ())]
         assert [entry[1:] for block in found for entry in block.entries] == own[:7]
         streamed = [entry for each in later for entry in each.executions.get(STREAM, ())]
-        found = reader.executions(STREAM, first, MOST_IN_BLOCK, 600)
+        found = reader.executions(STREAM, first, MAX_IN_BLOCK, 600)
         assert [entry[1:] for block in found for entry in block.entries] == streamed[:600]
         found = reader.streamed_before(STREAM, last + 1, 0)
         backwards = [entry[1:] for at, _, chunk in found if at > first for entry in reversed(chunk)]

@@ -37,7 +37,7 @@ from p2pledger.primitives.responses.history import (
     MovementEntry,
     OutcomeLine,
 )
-from p2pledger.primitives.schema.forms import reader_of
+from p2pledger.primitives.schema.schemas import reader_of
 from tests.engine.storage import workload
 from tests.market.index.contents import content, small_runs
 from tests.market.walk import stage

@@ -36,7 +36,7 @@ def few_accounts(monkeypatch):
     for module in ("conditions.account_counts", "conditions.orders", "features.orders.rules"):
         monkeypatch.setattr(f"p2pledger.market.{module}.MAX_ACCOUNTS_TOGETHER", 3)
     for module in ("conditions.parties", "conditions.orders", "features.programs.rules"):
-        monkeypatch.setattr(f"p2pledger.market.{module}.MOST_ACCOUNTS", 6)
+        monkeypatch.setattr(f"p2pledger.market.{module}.MAX_ACCOUNTS", 6)
 
 
 def deals(world, count):

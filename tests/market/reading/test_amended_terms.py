@@ -14,7 +14,7 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.schema.amendments import key_of
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.client.api.amended_records import ALICE, BOB, CAROL, CASE_OF, ISSUER, Client, with_record
 from tests.market.closing import close
 from tests.market.market_world import ROLES, SHARE

@@ -12,7 +12,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.overview import views
 from p2pledger.market.reading.access import NoView
-from p2pledger.market.reading.readers import ENTITLED, QUERIES, READERS, TABLES, Reader, Tells, is_closed
+from p2pledger.market.reading.readers import ENTITLED, QUERIES, READERS, TABLES, Reader, Visibility, is_closed
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.transactions import Issue, Transfer
@@ -310,7 +310,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "contracts_named": ("LOAN-1",),
         "identifiers": ("repo", repo.id.hex()[:16]),
     }
-    private = {name for name, tells in views.AUDIENCES.items() if tells not in (Tells.PUBLIC, Tells.NAMED)}
+    private = {name for name, tells in views.AUDIENCES.items() if tells not in (Visibility.PUBLIC, Visibility.NAMED)}
     assert set(arguments) == private, "say here how a new view is asked about others"
     block = BlockContext(closed.height, closed.now_ms, closed.spec, closed.rules_version)
     told = {}

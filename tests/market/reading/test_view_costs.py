@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.limits import LimitRow
-from p2pledger.market.features.payments.rules import MOST_AT_ONCE
+from p2pledger.market.features.payments.rules import MAX_AT_ONCE
 from p2pledger.market.features.recovery.rules import GuardiansRow
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.overview.views import response_of
@@ -150,7 +150,7 @@ def test_a_payer_reads_only_the_head_of_its_banks_queue():
     queue(world, "dave", [1])
     lines = answer_beside_others(world, asking("tasks", DAVE), lambda world: queue(world, "bob", range(300, 600)))
     assert "lacks 0.10" in lines[0].sentence
-    assert lines[1].sentence.endswith(f"at least {MOST_AT_ONCE} payments are before it")
+    assert lines[1].sentence.endswith(f"at least {MAX_AT_ONCE} payments are before it")
     of_bank = counted(world, asking("tasks", account("icbc")))[0]
     assert sum("lacks" in line.sentence for line in of_bank) == 602
 

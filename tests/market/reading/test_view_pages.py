@@ -128,7 +128,7 @@ def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
     for module in [each for called, each in sys.modules.items() if called.startswith("p2pledger.market")]:
         if "PAGE" in vars(module):
             monkeypatch.setattr(module, "PAGE", 2 if module is repo_views else 1)
-    for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MOST_NETS")):
+    for module, limit in ((budget, "_PAGE_BYTES"), (draft_views, "_PAGE_BYTES"), (netting_views, "_MAX_NETS")):
         monkeypatch.setattr(module, limit, 1)
     monkeypatch.setattr(cap_table_views, "_PAGE_WEIGHT", 1)
     monkeypatch.setattr(cap_table_views, "_GRANTS_PAGE", 1)

@@ -25,7 +25,7 @@ from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.gateway.market import Market as FixMarket
 from p2pledger.services.fix.gateway.rounds import salt_of
 from p2pledger.services.fix.tags import Tag
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market as ImportMarket
@@ -178,7 +178,7 @@ class WorldMarket(Market):
             await Trades(self._importers[booking.id.firm], staging, ignore_progress, options, format).check()
             assert not list(staging.problems()), list(staging.problems())
             (row,) = staging.rows("trades", State.NEW)
-        return Trade(*row.data).side_to_send(self._importers[booking.id.firm])
+        return ImportedTrade(*row.data).side_to_send(self._importers[booking.id.firm])
 
     async def _read_report(self, booking):
         firm, reference = booking.id

@@ -8,7 +8,7 @@ from p2pledger.market.conditions.bonus_issues import PendingBonus
 from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.netting.cover import Prices
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.rows import legs_of
@@ -176,7 +176,7 @@ def test_a_central_counterparty_values_an_ex_trade_at_the_ex_price(price_day, is
         carry_out(world, terms)
     books = world.books
     prices = Prices(books, market_of(books, house.NET), world.now_ms)
-    sides = [Trade(each.id, state(world, each.id), legs_of(books, each.id)) for each in trades]
+    sides = [PrincipalTrade(each.id, state(world, each.id), legs_of(books, each.id)) for each in trades]
     assert [replacement_cost(books, prices, each, ALICE) for each in sides] == [22_000 - 3_000, 20_000 - 3_000]
 
 

@@ -7,7 +7,7 @@ from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.exchange.rows import FinishedOrder, OpenOrder
 from p2pledger.market.history.causes import causes_of
-from p2pledger.market.history.report import movements, told
+from p2pledger.market.history.report import movements, reported_items
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.names import AssetKind
@@ -36,7 +36,7 @@ MONEY_ONLY = {
 
 def check_executions(before, outcome, columns, header, changed):
     """Return the executions, whose totals must lead from each order's row before the block to its row after it."""
-    executions = executions_of(before, outcome.version, header.time_ms, told(outcome, columns))
+    executions = executions_of(before, outcome.version, header.time_ms, reported_items(outcome, columns))
     totals = {each.replaces: (each.filled, each.value, 0) for each in executions if each.replaces}
     totals = {each.order: (each.filled, each.value, each.remaining) for each in executions} | totals
     rows = {}
@@ -67,7 +67,7 @@ def references_sent(outcome, columns) -> Counter:
 def check_causes(before, outcome, columns, header, changed) -> Counter[str]:
     """Return how often each cause occurred."""
     executions = check_executions(before, outcome, columns, header, changed)
-    stored = causes_of(before, outcome.version, told(outcome, columns), header.height, executions)
+    stored = causes_of(before, outcome.version, reported_items(outcome, columns), header.height, executions)
     books, moved, seen = Books(outcome.version), Counter(), Counter()
     references = Counter()
     for movement in (each.movement for each in movements(outcome, columns)):

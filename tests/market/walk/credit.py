@@ -17,7 +17,7 @@ from p2pledger.market.holdings.due import Due, DueKind, Postponed
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin, Settle
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.walk.charges import with_charges
 

@@ -37,7 +37,7 @@ from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text, is_valid_isin
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.market_world import CASH, DAY_MS, HOUR_MS, account
 from tests.market.trading import calendar

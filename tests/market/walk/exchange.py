@@ -28,7 +28,7 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
     book_id,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, OTHER_CASH, SHARE, account
 

@@ -23,7 +23,7 @@ from p2pledger.primitives.market.drafts import (
 from p2pledger.primitives.market.instructions import Affirm
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.features.approvals.requests import requesting
 from tests.market.market_world import BOND, CASH, DAY_MS, account
 from tests.market.small_market import key

@@ -34,7 +34,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Orig
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.matching import NOVATED
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account
 from tests.market.trading import calendar
 from tests.market.walk.charges import with_charges

@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BASE_CASH, account
 
 if TYPE_CHECKING:

@@ -46,7 +46,7 @@ from p2pledger.primitives.market.instruments import Accredit, SetVenue
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind, stake_id
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.market.features.corporate_actions.reorganising import VOLUNTARY
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 from tests.market.trading import affirm, calendar, dvp, instruct, offer

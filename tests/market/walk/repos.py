@@ -19,7 +19,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import RepoKind, agreement_id
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.market_world import BOND, CASH, SHARE, account
 

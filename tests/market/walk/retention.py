@@ -58,7 +58,7 @@ from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.repos import CloseOutRepos, Obtained
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.features.retention import lifetimes
 from tests.market.market_world import BOND, DAY_MS, SHARE, account
 from tests.market.walk import confidential, cross_ledger, rscoin

@@ -114,7 +114,7 @@ from p2pledger.primitives.schema.fields import (
     Switch,
     TimeMs,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import (
     BASE_CASH,

@@ -33,7 +33,7 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
 )
 from p2pledger.primitives.names import AssetKind, is_valid_isin
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.market_world import BASE_CASH, CASH, DAY_MS, HOUR_MS, account
 from tests.market.walk import exchange, reorganisations

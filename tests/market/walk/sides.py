@@ -10,7 +10,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.market.parties import OpenSubAccount
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.walk.stage import opened
 

@@ -12,8 +12,8 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS
 from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.schema import forms
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema import schemas
+from p2pledger.primitives.schema.schemas import Operation
 
 BEYOND = {
     Reason.RESTRICTED: "no rule refuses so any more: what flags forbid, guards refuse by reasons of their own",
@@ -37,7 +37,7 @@ _PAGED = (
     DueKind.RESUME_WAKE_UPS,
 )
 """These need a larger state. ``test_bounded.py`` walks with short pages."""
-operation_name = cache(forms.operation_name)
+operation_name = cache(schemas.operation_name)
 
 
 @dataclass

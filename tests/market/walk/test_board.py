@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.market.market_world import DAY_MS
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally

@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.primitives.market.channels import CHANNEL_OPERATIONS, AppendEntry
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker

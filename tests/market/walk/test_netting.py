@@ -21,7 +21,7 @@ from p2pledger.primitives.market.netting import (
     SetNetting,
 )
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.market.market_world import CASH, SHARE, account
 from tests.market.trading import calendar
 from tests.market.walk import netting

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker

@@ -10,7 +10,7 @@ from p2pledger.primitives.market.restrictions import (
     RestrictTransfers,
     TagAlong,
 )
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.features.corporate_actions.reorganising import Kind, outturn, terms_of
 from tests.market.walk.restrictions import PRIVATE

@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.sweep import next_work_ms
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import DAY_MS
 from tests.market.walk import retention
 from tests.market.walk.books.auditor import Auditor

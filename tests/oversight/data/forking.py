@@ -25,7 +25,7 @@ from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Report, SetValidators
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
 from tests.market.trading import dvp, instruct
 from tests.market.walk import stage as stages

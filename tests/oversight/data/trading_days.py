@@ -34,7 +34,7 @@ from p2pledger.primitives.market.netting import JoinMarket, PostCover
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.closing import KEEPERS
 from tests.market.features.netting.house import NET, terms
 from tests.market.market_world import BOND, CASH, ROLES, SHARE, World, account, genesis

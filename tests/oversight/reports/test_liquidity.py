@@ -1,9 +1,11 @@
 """Funding, liquidity and margin of three trades, worked out by hand."""
 
-from p2pledger.oversight.reports.liquidity import Credit, Ended, Trade, figures_of, funding_for
+from p2pledger.oversight.reports.liquidity import Credit, Ended, ObservedTrade, figures_of, funding_for
 
 A, B, C, SHARE, MONEY = b"a", b"b", b"c", b"share", b"money"
-TRADES = [Trade(0, *sides, SHARE, units, MONEY, 100 * units) for *sides, units in ((A, B, 10), (B, C, 8), (C, A, 5))]
+TRADES = [
+    ObservedTrade(0, *sides, SHARE, units, MONEY, 100 * units) for *sides, units in ((A, B, 10), (B, C, 8), (C, A, 5))
+]
 NO_CREDIT = Credit(0, 0, 0)
 SIX_HOURS_MS = 21_600_000
 
@@ -23,7 +25,7 @@ def test_net_funds_less_and_leaves_positions_open() -> None:
 
 
 def test_what_is_closed_out_or_in_another_money_moves_nothing() -> None:
-    other = Trade(0, C, A, SHARE, 5, b"other", 500)
+    other = ObservedTrade(0, C, A, SHARE, 5, b"other", 500)
     ended = [Ended(TRADES[0], 0, 5, -1, is_settled=False), Ended(TRADES[1], 6, 9, 1), Ended(other, 6, 9, 1)]
     found = figures_of(ended, MONEY, NO_CREDIT)
     assert (found.settled, found.closed_out, found.value, found.cash_moved) == (2, 1, 800, 800)

@@ -49,7 +49,7 @@ def test_a_forced_transfer_shows_who_ordered_it_on_which_document(market: Market
 def test_an_instruction_is_entered_fails_and_is_settled_by_the_ledger(market: Market) -> None:
     entered, failed, reviewed, settled = market.lines("audit", "trail", "A-LATE")
     assert entered["actions"][0]["authorities"][0]["who"] == "VENUE-A"
-    assert [step["has_due_work"] for step in (entered, failed, reviewed, settled)] == [False, True, True, True]
+    assert [step["has_scheduled_tasks"] for step in (entered, failed, reviewed, settled)] == [False, True, True, True]
     assert ("pending", "failing") in changes(failed, "instruction").values()
     assert changes(settled, "holding")[f"{BOND} broker-3", "free"] == ("1000001", "0")
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.cli.shared.report_options import opened
-from p2pledger.oversight.reports.trades import Trade, trades
+from p2pledger.oversight.reports.trades import SettledTrade, trades
 from p2pledger.oversight.reports.transaction_report import transaction_report
 from p2pledger.oversight.reports.transaction_supplement import completed_report
 from p2pledger.primitives.errors import InvalidInput
@@ -132,7 +132,7 @@ class Desk:
         self.read = source.read
         [self.trade] = [each for each in trades(source.past, source.read) if each.reference == "B-1"]
 
-    def completed(self, text: str, *settled: Trade) -> list:
+    def completed(self, text: str, *settled: SettledTrade) -> list:
         supplement = read_supplement(text, "firm.csv")
         return list(completed_report(self.read, settled or [self.trade], supplement, party=b"", mics={}))
 

@@ -12,7 +12,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS, FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.orders import ORDER_OPERATIONS, Appeal, Order, Power
 from p2pledger.primitives.names import asset_id, object_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import key
 
 A, B, C = (bytes(31) + letter for letter in (b"a", b"b", b"c"))

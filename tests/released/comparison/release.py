@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.released.comparison import execution
 from tests.released.history import RELEASED, environment_of, program_of
 

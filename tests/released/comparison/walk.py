@@ -11,7 +11,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import DAY_MS, account
 from tests.market.walk.episodes import draw_episode, own_sides
 from tests.market.walk.room import MINUTE_MS, Room, SeededDice

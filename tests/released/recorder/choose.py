@@ -46,7 +46,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 
 QUICK = re.compile(r"^scenarios: test_quick|^cases: ")
 LONG = re.compile(r"^scenarios: test_(quick|long)|^cases: ")

@@ -79,7 +79,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.market.rscoin import EndRscoin, IssueRscoin
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asset_text
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.core import form_values
 from tests.engine.ledger.elections import staking
 from tests.market.authority import by_authority, release

@@ -9,7 +9,7 @@ import trio
 
 from p2pledger import InvalidInput, accept_risk, sync
 from p2pledger.services.importing import Format, import_market_sync
-from p2pledger.services.importing.booking import Trade
+from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.pairing import Pairing
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
@@ -76,9 +76,9 @@ def test_a_row_is_not_the_trade_that_another_row_is_linked_to(firms, own_side, q
 
 
 def test_an_import_signs_no_draft_with_a_cash_tolerance(firms, monkeypatch):
-    instruct = Trade.instruct
+    instruct = ImportedTrade.instruct
     with monkeypatch.context() as patch:
-        patch.setattr(Trade, "instruct", lambda trade: replace(instruct(trade), tolerance=10_000))
+        patch.setattr(ImportedTrade, "instruct", lambda trade: replace(instruct(trade), tolerance=10_000))
         [draft] = firms.load(BUYER, "B,7,70", own_side=False).drafts
     firms.load(SELLER, "S,7,70", own_side=False).check()
     assert firms.cluster.ledger().client.posted_draft(bytes.fromhex(draft)).statement.status == "declined"

@@ -435,7 +435,7 @@ def test_messages_wait_for_a_node_and_then_settle_by_themselves_in_a_closed_netw
 
 @pytest.mark.slow
 def test_a_full_queue_refuses_and_drops_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(inbox, "MOST_OPEN", 1)
+    monkeypatch.setattr(inbox, "MAX_OPEN", 1)
     with closing(inbox.Inbox(tmp_path, bytes(8))) as box:
         assert box.receive(b"a", "a.xml") == box.receive(b"a", "again.xml")
         with pytest.raises(InvalidInput, match="was not accepted"):

@@ -19,13 +19,13 @@ async def test_the_demonstration_verifies_both_ledgers():
 
 
 async def test_the_benchmark_settles_all_its_trades():
-    [phase] = await measure(5, 1, validators=1, seed=1, tell=print)
+    [phase] = await measure(5, 1, validators=1, seed=1, report=print)
     assert (phase.trades, phase.findings) == (5, ())
     assert phase.median_ms > 0
 
 
 async def test_no_trade_is_split_by_kills_new_validators_and_a_halt():
-    report = await run_faults(36, seed=1, processes=False, tell=print)
+    report = await run_faults(36, seed=1, processes=False, report=print)
     assert report.findings == ()
     assert report.settled_on_both + report.settled_on_neither == 36
     assert min(report.settled_on_neither, report.held_over_halt, report.epochs_relayed) > 0

@@ -34,7 +34,7 @@ from tests.polling import wait_until
 from tests.services.web.conftest import Web
 
 CLIENTS = 6
-PATIENCE_S = 120
+TIMEOUT_S = 120
 PATHS = ("/api/v1/status", "/api/v1/parties?limit=2", "/api/v1/live?after=0", "/api/v1/openapi.json", "/", "/%00")
 POSTED = ("/api/v1/drafts", "/api/v1/transactions", "/api/v1/simulations")
 CHUNKED = "Transfer-Encoding: chunked"
@@ -157,7 +157,7 @@ class Run:
         for _ in self.rounds():
             for path in ("/api/v1/status", "/api/v1/parties", "/"):
                 began_s = time.monotonic()
-                while (status := web.ask(path)[0].status) == 503 and time.monotonic() < began_s + PATIENCE_S:
+                while (status := web.ask(path)[0].status) == 503 and time.monotonic() < began_s + TIMEOUT_S:
                     self.counts["good requests told to retry"] += 1
                     time.sleep(1)
                 assert status == 200, f"status {status} for {path}"
@@ -175,7 +175,7 @@ class Run:
                 (folder / f"bad-{name}.xml").write_bytes(bad_message(random, good))
             (folder / "good.xml").write_bytes(good.replace(b"SELL-1", b"GOOD-%d" % number))
             command = self.command("message", "in", folder, "--as", "broker-1")
-            done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+            done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
             output = done.stdout + done.stderr
             assert done.returncode == 1, output
             assert re.search(f"GOOD-{number}.*entered", output), output
@@ -219,7 +219,7 @@ def run(seconds: float, seed: int, memory_mib: int = 1_024) -> Counter[str]:
                 job.counts["peak memory of the server, MiB"] = int(peak_kib) // 1_024
                 wait_until(lambda: len(os.listdir(f"/proc/{web.pid}/fd")), lambda open_files: open_files <= 64)
                 web.send_signal(signal.SIGTERM)
-                web.wait(PATIENCE_S)
+                web.wait(TIMEOUT_S)
             finally:
                 web.kill()
                 print(log.read_text()[:20_000], end="", file=sys.stderr)

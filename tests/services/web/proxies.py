@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 NAME = "ledger.example"
 """It is only ever sent in headers, and never resolved."""
 MANUAL = Path(__file__).parents[3] / "docs/integrating/http-api.md"
-PATIENCE_S = 30
+TIMEOUT_S = 30
 _NGINX = """
 daemon off;
 user root;  # so that the worker may use the test's folder; it has no effect for other users
@@ -60,7 +60,7 @@ class Proxy:
         return f"{'https' if self.certificate else 'http'}://{self.host}"
 
     def connect(self, source: str = "127.0.0.1") -> socket.socket:
-        link = socket.create_connection(("127.0.0.1", self.port), PATIENCE_S, (source, 0))
+        link = socket.create_connection(("127.0.0.1", self.port), TIMEOUT_S, (source, 0))
         if self.certificate is None:
             return link
         return ssl.create_default_context(cafile=self.certificate).wrap_socket(link, server_hostname=NAME)

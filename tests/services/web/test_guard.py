@@ -10,7 +10,7 @@ from starlette.datastructures import Headers
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.services.web.guard import MOST_BODY_BYTES, Reach
+from p2pledger.services.web.guard import MAX_BODY_BYTES, Reach
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import Web, bearer, keypair, served
 
@@ -24,7 +24,7 @@ from tests.services.web.conftest import Web, bearer, keypair, served
         ({"Origin": "http://ledger.example"}, 403, "foreign_origin"),
         ({"Origin": "null"}, 403, "foreign_origin"),
         ({"Sec_Fetch_Site": "cross-site", "Sec_Fetch_Mode": "no-cors"}, 403, "foreign_origin"),
-        ({"Content_Length": str(MOST_BODY_BYTES + 1)}, 413, "too_large"),
+        ({"Content_Length": str(MAX_BODY_BYTES + 1)}, 413, "too_large"),
         ({"Authorization": "Basic Zm9v"}, 401, "bad_token"),
         ({"Authorization": "Bearer nonsense"}, 401, "bad_token"),
     ],
@@ -138,4 +138,4 @@ def test_beyond_this_machine_it_lets_in_whom_the_node_lets_in(cluster: Cluster) 
 
 @pytest.mark.slow
 def test_a_body_that_names_no_length_is_counted(web: Web) -> None:
-    assert web.post("transactions", iter([bytes(MOST_BODY_BYTES), b"x"]), status=413)["code"] == "too_large"
+    assert web.post("transactions", iter([bytes(MAX_BODY_BYTES), b"x"]), status=413)["code"] == "too_large"

@@ -100,13 +100,13 @@ def test_what_cannot_be_followed_is_told_by_status(web: Web, query: str, status:
 def test_there_are_only_so_many_streams(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
     with reading(web, "?after=0") as events:
         next(events)
-        monkeypatch.setattr(live, "MOST_STREAMS", 1)
+        monkeypatch.setattr(live, "MAX_STREAMS", 1)
         assert web.get("live", status=503)["code"] == "busy"
 
 
 @pytest.mark.slow
 def test_one_client_cannot_keep_the_streams_from_others(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "MOST_STREAMS", 4)
+    monkeypatch.setattr(live, "MAX_STREAMS", 4)
     with served(folder_of(cluster.directory), reach=Reach.of((), "", ["127.0.0.1"])) as web, ExitStack() as stack:
 
         def opened(client: str) -> Iterator[dict[str, Any]]:

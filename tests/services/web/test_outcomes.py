@@ -385,7 +385,7 @@ def test_an_old_check_does_not_admit_concurrent_requests_of_an_expelled_member(c
     with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web, ThreadPoolExecutor(3) as threads:
         token = bearer(web, keypair(cluster, "broker-1"))
         web.post("transactions", first, **token)
-        monkeypatch.setattr(Shelf, "look", expelled)
+        monkeypatch.setattr(Shelf, "context_for", expelled)
         time.sleep(1.01)
         problems = threads.map(lambda data: web.post("transactions", data, status=401, **token), later)
         assert [problem["code"] for problem in problems] == ["no_member"] * 3

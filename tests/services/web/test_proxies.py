@@ -12,14 +12,14 @@ import pytest
 
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.server.hosting import http_server
-from p2pledger.services.web.guard import MOST_BODY_BYTES, Guard, Reach
+from p2pledger.services.web.guard import MAX_BODY_BYTES, Guard, Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_session import Desk
 from p2pledger.sync import Cluster
 from tests.polling import wait_until
 from tests.services.web.clients import signed
 from tests.services.web.conftest import CNY, Web, bearer, keypair, served
-from tests.services.web.proxies import NAME, PATIENCE_S, Proxy, documented, proxied
+from tests.services.web.proxies import NAME, TIMEOUT_S, Proxy, documented, proxied
 
 pytestmark = pytest.mark.slow
 
@@ -151,7 +151,7 @@ def test_chunked_bodies_and_100_continue(proxy: Proxy, cluster: Cluster) -> None
         assert json.loads(response_on(link)[1])["code"] == "ok"
     with proxy.connect() as link:
         link.sendall(
-            f"{head.replace(f': {len(data)}', f': {MOST_BODY_BYTES + 1}')}Expect: 100-continue\r\n\r\n".encode()
+            f"{head.replace(f': {len(data)}', f': {MAX_BODY_BYTES + 1}')}Expect: 100-continue\r\n\r\n".encode()
         )
         assert response_on(link)[0] == 413
 
@@ -201,7 +201,7 @@ def test_the_manuals_proxies_reuse_a_connection_after_a_pause(program, server, t
         assert port_of_a_post() == first
         monkeypatch.setattr(http_server, "HEAD_WITHIN_S", 0.5)
         assert port_of_a_post() == first
-        with socket.create_connection(("127.0.0.1", place.port), PATIENCE_S) as later:
+        with socket.create_connection(("127.0.0.1", place.port), TIMEOUT_S) as later:
             assert later.recv(1) == b"", "the proxy's connection was idle for longer than this one"
         assert port_of_a_post() == first
 
@@ -243,7 +243,7 @@ def test_each_kind_of_health_check_follows_the_node(server: Web, tmp_path, monke
         return [row["check_status"].lstrip("* ") for row in rows if row["svname"] == "node"]
 
     def wait_for(wanted: list[str]) -> None:
-        wait_until(read_checks, lambda found: found == wanted, timeout_s=PATIENCE_S, interval_s=0.02)
+        wait_until(read_checks, lambda found: found == wanted, timeout_s=TIMEOUT_S, interval_s=0.02)
 
     async def unhealthy(desk: Desk) -> tuple[bool, str]:
         return False, "behind"

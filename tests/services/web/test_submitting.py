@@ -100,7 +100,7 @@ def test_a_signature_for_a_posted_draft_shows_its_operations(cluster: Cluster, w
 
 
 def test_one_party_cannot_fill_the_tray(cluster: Cluster, web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(draft_store, "MOST_DRAFTS_EACH", 1)
+    monkeypatch.setattr(draft_store, "MAX_DRAFTS_EACH", 1)
     first, second, other = (
         trade_of(cluster, who).sign(keypair(cluster, who)) for who in ("broker-7", "broker-7", "broker-8")
     )

@@ -35,7 +35,7 @@ from p2pledger.primitives.text.dates import day_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _Announcement: TypeAlias = Action | OpenOffering | OpenCampaign | CallVote
 _WITHOUT_EFFECT: Final = ("withdrawn", "void", "failed", "cancelled")

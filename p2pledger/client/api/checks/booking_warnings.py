@@ -16,7 +16,7 @@ from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft, encode_
 from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
 from p2pledger.primitives.responses.bookings import BookingWarning
 from p2pledger.primitives.responses.keys import DraftLine
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from p2pledger.primitives.text.display import escape_invisible
 
 _MAX_QUERIED_OPERATIONS: Final = 256

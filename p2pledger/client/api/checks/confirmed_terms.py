@@ -10,7 +10,7 @@ from p2pledger.primitives.chain.versions import Gate
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.market.contracts import AgreeContract
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 ANNOUNCING: Final = frozenset(
     {"AnnounceAction", "AnnounceReorganisation", "CallVote", "OpenCampaign", "OpenOffering", "ServiceBond"}

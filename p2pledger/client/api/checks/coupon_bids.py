@@ -24,7 +24,7 @@ from p2pledger.primitives.text.dates import DAY_MS, time_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 
 class _Bid(NamedTuple):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 OPEN_ESCROW: Final = "OpenEscrow"
 FULFIL_ESCROW: Final = "FulfilEscrow"

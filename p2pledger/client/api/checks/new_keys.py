@@ -35,7 +35,7 @@ from p2pledger.primitives.responses.keys import FormerKeys
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.fields import Account, SigningPolicy
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
@@ -130,9 +130,9 @@ async def fetch_former_keys(client: Client, names: Names, accounts: Collection[b
     current = {key for name, key in names.keys.items() if name not in retired}
     found = {each: {key: name for name, key in retired.items() if key not in current} for each in accounts}
     if await client.signing_clock.is_in_force(Gate.FORMER_KEYS):
-        asked = [each for each in found if each]
-        answers = await client.read_shared(ViewAnswer, [("view", ("former_keys", (each,))) for each in asked])
-        for account, answer in zip(asked, answers, strict=True):
+        requested = [each for each in found if each]
+        answers = await client.read_shared(ViewAnswer, [("view", ("former_keys", (each,))) for each in requested])
+        for account, answer in zip(requested, answers, strict=True):
             if not isinstance(answer, RequestFailed):
                 for key in unpack(FormerKeys, answer.statement).keys:
                     found[account].setdefault(key, f"the party has removed key {key.hex()[:16]}")

@@ -23,7 +23,7 @@ from p2pledger.primitives.text.dates import day_text
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.responses.queries import AssetLine
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _OWN_TO_A_REGISTER: Final = ("TENDER", "PARTIAL_CALL")
 _CHANGE_THE_UNIT: Final = ("SPLIT", "STOCK_DIVIDEND")

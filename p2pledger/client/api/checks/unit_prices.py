@@ -28,7 +28,7 @@ from p2pledger.primitives.text.prices import price_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _MAX_PERCENT: Final = 200
 _MIN_PERCENT: Final = 20

@@ -26,7 +26,7 @@ from p2pledger.primitives.text.parsers import parse_json
 
 if TYPE_CHECKING:
     from p2pledger.primitives.chain.validators import Validators
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 _QUERY_TIMEOUT_S: Final = 5.0
 _MAX_SHOWN_NODES: Final = 10
@@ -90,8 +90,8 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
     releases = await _fetch_releases(client, {seat.key for seat in validators.members})
     unfit = [seat for seat in validators.members if seat.key not in releases or releases[seat.key].rules < version]
     reasons = [
-        f"{seat.name} runs release {told.version} with rules up to {told.rules}"
-        if (told := releases.get(seat.key))
+        f"{seat.name} runs release {reported.version} with rules up to {reported.rules}"
+        if (reported := releases.get(seat.key))
         else f"{seat.name} could not be asked"
         for seat in sorted(unfit, key=lambda seat: seat.name)
     ]
@@ -125,9 +125,9 @@ async def _supported_version(client: Client, operations: Sequence[Operation]) ->
                 found += versions(operation.options)
         elif isinstance(operation, CastVote):
             with suppress(RequestFailed):  # The ledger refuses a vote on an unknown proposal.
-                told = (await client.proposal(identifier=operation.proposal)).statement
-                preferred = [at for at in takewhile(bool, operation.ranking) if at <= len(told.options)]
-                found += versions(told.options[at - 1] for at in preferred if told.proposal.status.is_pending)
+                response = (await client.proposal(identifier=operation.proposal)).statement
+                preferred = [at for at in takewhile(bool, operation.ranking) if at <= len(response.options)]
+                found += versions(response.options[at - 1] for at in preferred if response.proposal.status.is_pending)
     return max(found)
 
 

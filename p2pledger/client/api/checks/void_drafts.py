@@ -16,7 +16,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import AssetName, Field
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client

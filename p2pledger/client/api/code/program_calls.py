@@ -79,7 +79,7 @@ from p2pledger.primitives.responses.programs import (
     TraceStep,
     events_hash,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 Source: TypeAlias = str | os.PathLike[str] | CompiledProgram
 """The path of a Vyper file, or a program that is compiled already."""
@@ -314,11 +314,11 @@ async def _fetch_trace(client: Queries, prepared: PreparedCall) -> tuple[list[Tr
     return await fetch_trace_pages(partial(client.view, ProgramTrace, "program_trace", data, prepared.coder.now_ms))
 
 
-async def fetch_trace_pages(ask: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> tuple[list[TraceStep], bool]:
+async def fetch_trace_pages(query: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> tuple[list[TraceStep], bool]:
     """Return the first pages of a trace, and whether there are more."""
     steps = list[TraceStep]()
     for _ in range(_MAX_TRACE_PAGES):
-        page = (await ask(len(steps))).statement
+        page = (await query(len(steps))).statement
         steps += page.steps
         if not page.next:
             return steps, False

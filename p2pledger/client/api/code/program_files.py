@@ -27,7 +27,7 @@ from p2pledger.primitives.market.programs import CallProgram, DeployProgram
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.programs import ProgramFile, ProgramLine, ProgramRun, Programs
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 EXPELLED_WARNING: Final = "the program's deployer has been expelled from the network"
 MAX_GETTERS: Final = 64

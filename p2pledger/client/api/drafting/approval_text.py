@@ -25,7 +25,7 @@ from p2pledger.primitives.responses.approvals import ApprovalStepLine
 from p2pledger.primitives.responses.labels import security_label
 from p2pledger.primitives.responses.matching import InstructionTerms
 from p2pledger.primitives.responses.views import LegLine
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import escape_invisible

@@ -23,7 +23,7 @@ from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, STAMP_LIFETIME_DAYS, StampDraft
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 
 if TYPE_CHECKING:

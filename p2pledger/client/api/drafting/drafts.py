@@ -35,7 +35,7 @@ from p2pledger.primitives.notation.operations import format_operation_fields, fo
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Amount, Reference
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import escape_invisible, html_table
 
@@ -172,7 +172,7 @@ class Draft:
                 rows.append(("WARNING", f"this agrees to draft {identifier.hex()}, whose content is not shown"))
             else:
                 rows.append(("agrees to", f"draft {identifier.hex()}, until {time_text(post.expires_ms)}"))
-                rows += [(f"   {what}", said) for what, said in operation_rows(operations, self.names)]
+                rows += [(f"   {what}", stated) for what, stated in operation_rows(operations, self.names)]
         signed = [text for account in self.asked if (text := self._signers_text(account))]
         return [*rows, ("signed by", ", ".join(signed) or "nobody"), ("missing", ", ".join(self.missing) or "nobody")]
 
@@ -192,8 +192,8 @@ class Draft:
 
     def encode(self) -> bytes:
         """Return the bytes of the draft's file."""
-        asked = [(account, policy.values()) for account, policy in self.asked.items()]
-        values = self.transaction.encode(), asked, sorted(self._signatures.items())
+        requested = [(account, policy.values()) for account, policy in self.asked.items()]
+        values = self.transaction.encode(), requested, sorted(self._signatures.items())
         content = encode(
             (_VERSION_WITH_POSTED, *values, encode_operations(self.posted)) if self.posted else (_VERSION, *values)
         )
@@ -216,15 +216,15 @@ class Draft:
             fields = Fields(values, what="draft", count=count, version=version)
             body = fields.binary("transaction")
             transaction = Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
-            asked = {key: Policy.decode(row.value()) for key, row in _read_keyed_rows(fields, "asked")}
+            requested = {key: Policy.decode(row.value()) for key, row in _read_keyed_rows(fields, "asked")}
             signatures = {key: row.binary("signature", 64) for key, row in _read_keyed_rows(fields, "signatures")}
-            if list(signatures) != sorted(signatures) or next(iter(asked), b"") != transaction.fee_payer:
+            if list(signatures) != sorted(signatures) or next(iter(requested), b"") != transaction.fee_payer:
                 what = "the draft's signatures are not sorted, or its first account is not the fee payer"
                 raise PeerFault(what, code="malformed")
             posted = _read_posted_drafts(fields) if has_posted else []
         except PeerFault as fault:
             raise InvalidInput("this draft cannot be read", why=str(fault), code=fault.code) from None
-        return cls(transaction, asked, signatures, names, posted=posted)
+        return cls(transaction, requested, signatures, names, posted=posted)
 
     def save(self, path: str | Path) -> None:
         """Write the file atomically, replacing an existing one. Only its owner can read it."""
@@ -285,7 +285,7 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
                 rows.append(("once", f"uses up the idempotency key {operation.salt.hex()} of {owner}"))
             continue
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
-        rows += [(f"   {field}", said) for field, said in field_rows(_display_fields(operation, names))]
+        rows += [(f"   {field}", stated) for field, stated in field_rows(_display_fields(operation, names))]
     return rows
 
 
@@ -330,7 +330,7 @@ def allowances_text(operation: CallProgram | DeployProgram, names: Names) -> str
 def format_columns(rows: list[tuple[str, str]]) -> str:
     """Format pairs of label and value in two columns."""
     width = max(len(what) for what, _ in rows)
-    return "\n".join([f"{what:<{width}}  {said}".rstrip() for what, said in rows])
+    return "\n".join([f"{what:<{width}}  {stated}".rstrip() for what, stated in rows])
 
 
 def _check_size(data: bytes) -> bytes:

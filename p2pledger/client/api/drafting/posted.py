@@ -53,7 +53,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.keys import DraftLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import escape_invisible, html_table
 from p2pledger.primitives.text.typed_text import normalise_characters
@@ -187,10 +187,10 @@ class PostedDrafts:
             require_no_equal_posting(body.operations, [line for line in lines if line.by == by])
             await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
-        asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
+        requested = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         await self._read_with_retry(partial(confirm_disclosure, self.client, body.operations, self.warn))
         await self._read_with_retry(partial(confirm_claims, self.client, [post]))
-        signs = sign and by in asked and len(asked) > 1
+        signs = sign and by in requested and len(requested) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
         return await self.get(post.id, has_sent=True)
 
@@ -237,9 +237,9 @@ class PostedDrafts:
             await self.require_new(draft, by)
         window = self.client.genesis.parameters.replay_window
         transaction = await self.client.draft(operations, by, valid_heights=window)
-        asked = {by: Policy.decode((await self.client.party(by)).policy)}
+        requested = {by: Policy.decode((await self.client.party(by)).policy)}
         posted = [_to_post_operation(draft.line)] if isinstance(operations[0], SignDraft) else []
-        return Draft(transaction, asked, names=draft.names, posted=posted)
+        return Draft(transaction, requested, names=draft.names, posted=posted)
 
     async def decline(self, identifier: bytes, by: bytes, reason: str) -> PostedDraft:
         if (await self.get(identifier)).status != "declined":

@@ -55,7 +55,7 @@ from p2pledger.primitives.responses.history import (
     Position,
 )
 from p2pledger.primitives.schema.fields import Account, AssetName
-from p2pledger.primitives.schema.forms import operation_name, reader_of, schema_of
+from p2pledger.primitives.schema.schemas import operation_name, reader_of, schema_of
 from p2pledger.primitives.text.amounts import amount_of
 
 _LONG_POLL_MS: Final = 3_000
@@ -305,7 +305,7 @@ class Stream(Generic[_EventT]):
 
     async def _ensure_index_session(self) -> IndexClient:
         if self._index is None:
-            self._index = await connect_index(self._client, patience_s=self._index_timeout_s())
+            self._index = await connect_index(self._client, max_wait_s=self._index_timeout_s())
             self._has_names = True
         return self._index
 

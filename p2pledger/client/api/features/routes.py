@@ -27,7 +27,7 @@ from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import MAX_GIVEN_OFFERS, RouteLines
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of, amount_text
 
 

@@ -69,7 +69,7 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
         operation = replace(operation, venue=venue, otc=otc)
         require_one_place(operation)
     if isinstance(operation, CorrectInstruction):
-        names.say(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
+        names.echo(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
     return operation
 
 

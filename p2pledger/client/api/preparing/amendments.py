@@ -24,7 +24,7 @@ from p2pledger.primitives.schema.amendments import (
     with_guard,
 )
 from p2pledger.primitives.schema.fields import Day, Field
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record
 from p2pledger.primitives.text.dates import DAY_MS
 
 if TYPE_CHECKING:

@@ -28,7 +28,7 @@ from p2pledger.primitives.text.amounts import parse_amount
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.client.api.views.base import Viewed
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 TRADING_OPERATIONS: Final = ("set_book", "set_book_phase", "halt_book", "cancel_trading_order", "enter_trading_order")
 """The operations that ``with_trading_fields`` is applied to."""
@@ -190,7 +190,7 @@ async def _resolve_order_field(client: Queries, names: Names, given: Mapping[str
     who = given.get("account") or given.get("by")
     identifier = await resolve_trading_order(client, names, given[field], resolve_account(names, who) if who else b"")
     if given[field] not in (identifier, identifier.hex()):
-        names.say(f"{given[field]} is trading order {identifier.hex()}")
+        names.echo(f"{given[field]} is trading order {identifier.hex()}")
     return identifier
 
 

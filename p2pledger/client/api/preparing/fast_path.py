@@ -52,7 +52,7 @@ from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.amendments import TermVersions, with_guard
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import parse_amount
 from p2pledger.primitives.text.typed_text import ignore_note
 
@@ -329,13 +329,13 @@ class FastPath:
         resolver = self._resolver
         for call in calls:
             call.signers = named_signers(call.operations, resolver.understood_rules)
-        asked = [call for call in calls if not call.signers]
-        if not asked:
+        requested = [call for call in calls if not call.signers]
+        if not requested:
             return
         from p2pledger.primitives.responses.directory import Signers
 
-        answers = await self._client.read_shared(ViewAnswer, [_signers_query(call) for call in asked])
-        for call, answer in zip(asked, answers, strict=True):
+        answers = await self._client.read_shared(ViewAnswer, [_signers_query(call) for call in requested])
+        for call, answer in zip(requested, answers, strict=True):
             if isinstance(answer, ViewAnswer):
                 call.signers = unpack(Signers, answer.statement).accounts
                 for operation in call.operations:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.calendars import CashTolerance
     from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
     from p2pledger.primitives.responses.matching import DefaultCalendar, InstructionEntry, OwnSides, SideStatus
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
 _RIVALS_AT_ONCE: Final = 256
@@ -213,9 +213,9 @@ async def warn_of_rivals(
     from p2pledger.primitives.responses.matching import Rivals
 
     affirmed = {(x.instruction, x.account) for x in operations if isinstance(x, Affirm) and not x.separate}
-    asked = tuple({key for key, _ in affirmed} - {x.id for x in operations if isinstance(x, Instruct)})
-    for at in range(0, len(asked), _RIVALS_AT_ONCE):
+    requested = tuple({key for key, _ in affirmed} - {x.id for x in operations if isinstance(x, Instruct)})
+    for at in range(0, len(requested), _RIVALS_AT_ONCE):
         with suppress(RequestFailed):  # A missing warning must not stop the call.
-            for line in (await client.view(Rivals, "rivals", asked[at : at + _RIVALS_AT_ONCE])).statement.lines:
+            for line in (await client.view(Rivals, "rivals", requested[at : at + _RIVALS_AT_ONCE])).statement.lines:
                 if (line.reference, line.account) in affirmed:
                     (warn or logging.getLogger("p2pledger").warning)(escape_invisible(line.sentence))

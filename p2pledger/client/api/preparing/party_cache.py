@@ -37,7 +37,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, genesis_account_id
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.schema.forms import reader_of
+from p2pledger.primitives.schema.schemas import reader_of
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.directory import DirectoryLine

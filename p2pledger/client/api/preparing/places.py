@@ -21,7 +21,7 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.primitives.responses.matching import PlaceOfTrade, VenueName
-    from p2pledger.primitives.schema.forms import Operation
+    from p2pledger.primitives.schema.schemas import Operation
 
 OTC: Final = "OTC"
 _NO_VENUE: Final = frozenset({"xoff", "xxxx", "otc"})

@@ -16,7 +16,7 @@ from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of, 
 from p2pledger.primitives.notation.operations import format_fields
 from p2pledger.primitives.notation.parser import parse_field, parse_operation
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.schema.forms import Record, schema_of
+from p2pledger.primitives.schema.schemas import Record, schema_of
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
@@ -140,9 +140,9 @@ async def _parse_change(client: Client, table: Mapping[str, Any], names: Names, 
 def change_to_table(data: bytes, names: Names) -> dict[str, PlainValue]:
     """Return an encoded change as its table in a proposal file."""
     change = decode_change(data)
-    form = schema_of(type(change))
-    values = {field.name: getattr(change, field.name) for field in form}
-    return {"do": change_name(type(change)), **format_fields(form, values, names)}
+    schema = schema_of(type(change))
+    values = {field.name: getattr(change, field.name) for field in schema}
+    return {"do": change_name(type(change)), **format_fields(schema, values, names)}
 
 
 def change_text(data: bytes, names: Names) -> str:

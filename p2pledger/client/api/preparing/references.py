@@ -1,7 +1,7 @@
 """Resolves a reference, or a unique prefix of an identifier, to the identifier.
 
 A prefix is completed by the view ``identifiers``, and by the index for records that have retired. Text that names
-several records is refused with the candidates. ``Names.say`` reports each record that an operation is to act on.
+several records is refused with the candidates. ``Names.echo`` reports each record that an operation is to act on.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:  # The command line loads a client only when it needs one.
     from p2pledger.primitives.responses.matching import InstructionTerms
     from p2pledger.primitives.responses.views import InstructionLine
     from p2pledger.primitives.schema.fields import Field
-    from p2pledger.primitives.schema.forms import ListOf, Operation
+    from p2pledger.primitives.schema.schemas import ListOf, Operation
 
 
 INSTRUCTION_KIND: Final = "instruction"
@@ -189,7 +189,7 @@ def record_kinds(kind: type[Operation]) -> dict[str, str]:
 
 def _has_account(field: Field) -> bool:
     from p2pledger.primitives.schema.fields import Account
-    from p2pledger.primitives.schema.forms import ListOf, Record, Row
+    from p2pledger.primitives.schema.schemas import ListOf, Record, Row
 
     if isinstance(field, ListOf):
         return _has_account(field.item)
@@ -213,7 +213,7 @@ class LookupPlan(NamedTuple):
 def lookup_plan(operation: str) -> LookupPlan:
     from p2pledger.primitives.notation.values import is_core_operation, operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
-    from p2pledger.primitives.schema.forms import ListOf, operation_name
+    from p2pledger.primitives.schema.schemas import ListOf, operation_name
 
     kind, complete_trading = operation_kind(operation), None
     name, fields = operation_name(kind), {field.name: field for field in kind.form}
@@ -265,7 +265,7 @@ async def expand_references(
         elif _needs_lookup(kind, text):
             given[field] = (await find_unique_match(client, kind, text)).id.hex()
         if given[field] != text and (is_prefix(text) or kind == "contract"):
-            names.say(f"{text} is {kind} {given[field]}")
+            names.echo(f"{text} is {kind} {given[field]}")
     if plan.encumbrances and given.get("only"):
         from p2pledger.primitives.notation.operations import list_items
 
@@ -403,7 +403,7 @@ async def _resolve_encumbrances(
                 code="bad_field",
             )
         whole[text] = found[0][0].hex()
-        names.say(f"{text} is {found[0][1]} {whole[text]}")
+        names.echo(f"{text} is {found[0][1]} {whole[text]}")
     return [whole[text] if text in short else text for text in items]
 
 
@@ -420,7 +420,7 @@ async def resolve_instruction(
     """Return the identifier of the instruction with this reference or this prefix.
 
     ``by`` and ``party`` restrict a reference to one sender and one participant. Among instructions that share a
-    reference, those that satisfy ``rather`` are preferred, and then the open ones; ``names.say`` reports that choice.
+    reference, those that satisfy ``rather`` are preferred, and then the open ones; ``names.echo`` reports that choice.
     With ``either_side``, a trade and its sides count as one. Raises InvalidInput unless exactly one remains.
     """
     from p2pledger.client.api.reading.retired import retired_instructions
@@ -443,7 +443,7 @@ async def resolve_instruction(
     senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
     if len(lines) == 1:
         if count > 1:
-            names.say(f"{text} matches {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
+            names.echo(f"{text} matches {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
         return await _retired_id(client, lines[0]) if lines[0] in (retired or ()) else lines[0].id
     if not lines:
         near = await _suggest_reference(client, text, party, by)
@@ -605,7 +605,7 @@ async def _own_side_fields(client: Queries, names: Names, operation: str, fields
         raise InvalidInput(f"{text} matches {len(sides)} instructions", why=why, hint=hint, code="unknown_instruction")
     [side] = sides
     if len(found) > 1:
-        names.say(f"{text} matches {len(found)} instructions; this is {side.id.hex()[:16]}")
+        names.echo(f"{text} matches {len(found)} instructions; this is {side.id.hex()[:16]}")
     account = side.sender if operation == "correct_instruction" else side.participant
     holds = {each.account: each.holds for each in found[side.id].participants}
     if operation == "set_hold" and acting in holds and (holds[acting] or not holds.get(account)):

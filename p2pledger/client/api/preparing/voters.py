@@ -51,7 +51,7 @@ async def infer_voter_fields(client: Queries, names: Names, operation: str, fiel
             "the voter has votes in several share classes or accounts, and none is chosen", hint=hint, code="ambiguous"
         )
     if len(found) > 1:
-        names.say("This is one of several holdings that vote separately: see 'p2pledger company ballot ballots'")
+        names.echo("This is one of several holdings that vote separately: see 'p2pledger company ballot ballots'")
     if chosen:
         [(holder, omnibus, only)] = chosen
         filled = {"holder": holder * (holder != given["by"]), "omnibus": omnibus, "asset": only}

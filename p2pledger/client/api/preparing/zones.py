@@ -36,13 +36,15 @@ class ZoneOffsets:
 
     def __str__(self) -> str:
         """Describe the offsets, such as ``Europe/Berlin is +01:00, with 256 changes of the clock until 2154-03-31``."""
-        told = f"{self.name} is {offset_text(self.utc_offset)}"
+        reported = f"{self.name} is {offset_text(self.utc_offset)}"
         if not self.changes:
-            return f"{told}, all year round"
+            return f"{reported}, all year round"
         last = day_text(self.changes[-1].time_ms // 86_400_000)
         if len(self.changes) < MAX_OFFSET_CHANGES:
-            return f"{told}, and changes for the last time on {last}"
-        return f"{told}, with {len(self.changes)} changes of the clock until {last}: set the calendar anew before that"
+            return f"{reported}, and changes for the last time on {last}"
+        return (
+            f"{reported}, with {len(self.changes)} changes of the clock until {last}: set the calendar anew before that"
+        )
 
 
 def offsets_of(name: str, since_ms: int) -> ZoneOffsets:
@@ -88,27 +90,27 @@ def _find_offset_change(zone: ZoneInfo, before: datetime, after: datetime, prese
 
 def load_zone(name: str) -> ZoneInfo:
     """Return a zone such as Europe/Berlin. Raises InvalidInput ``unknown_zone``."""
-    asked = name.strip()
+    requested = name.strip()
     try:
-        return ZoneInfo(asked)
+        return ZoneInfo(requested)
     except (OSError, ValueError, LookupError):  # No such file, a folder, a path that leaves the database.
         known = available_timezones()
     if not known:
         raise InvalidInput(
-            f"this machine has no time zone data, so it cannot look up {asked[:80]!r}",
+            f"this machine has no time zone data, so it cannot look up {requested[:80]!r}",
             hint="Install them (Debian, Ubuntu: apt-get install tzdata; anywhere: pip install tzdata), or give the "
             "offset from UTC, and its changes, yourself",
             code="unknown_zone",
         )
-    wanted = asked.lower().replace(" ", "_")
+    wanted = requested.lower().replace(" ", "_")
     same = next((zone for zone in known if zone.lower() == wanted), None)
     if same is not None:
         return ZoneInfo(same)
     cities = sorted(zone for zone in known if zone.lower().rpartition("/")[2] == wanted.rpartition("/")[2])
-    near = cities or get_close_matches(asked, sorted(known), 1)
+    near = cities or get_close_matches(requested, sorted(known), 1)
     hint = f"Did you mean {near[0]}?" if near else "Zones are named after cities, such as Europe/Berlin, Asia/Shanghai"
     raise InvalidInput(
-        f"there is no time zone {asked[:80]!r}",
+        f"there is no time zone {requested[:80]!r}",
         hint=hint,
         code="unknown_zone",
     )

@@ -454,14 +454,14 @@ async def _fetch_balances(
             if account in answered:
                 continue
             try:
-                told = (await past.positions(account)).statement.lines
+                response = (await past.positions(account)).statement.lines
             except RequestFailed as refusal:
                 # It was not there yet, or held nothing that he may read. Its events refuse a stranger.
                 if refusal.code not in ("unknown_account", "not_entitled"):
                     raise
                 continue
-            lines += [line for line in told if line.account not in answered]
-            answered.update(line.account for line in told)
+            lines += [line for line in response if line.account not in answered]
+            answered.update(line.account for line in response)
         for line in lines:
             if line.asset[12:] in those and asset in ("", asset_text(line.asset)):
                 for part in line.buckets:

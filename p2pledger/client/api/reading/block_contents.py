@@ -113,7 +113,7 @@ async def fetch_taken_offers(
         if isinstance(offer, SendQuote):
             offer = offer.offer(decimals[offer.security], decimals[offer.money])
         if offer is not None:
-            for giver, taker, asset, amount in (
+            for deliverer, receiver, asset, amount in (
                 (offer.by, taking.by, offer.gives, offer.gives_amount),
                 (taking.by, offer.by, offer.takes, offer.takes_amount),
             ):
@@ -123,8 +123,8 @@ async def fetch_taken_offers(
                         "offer",
                         taking.offer,
                         taking.offer.hex()[:8],
-                        giver,
-                        taker,
+                        deliverer,
+                        receiver,
                         asset,
                         decimals.get(asset, 0),
                         units,

@@ -256,20 +256,20 @@ async def open_historical(client: Connection, at: str | int, *, register: bytes 
         asking.end_node_session()
 
 
-async def connect_index(client: Connection, *, patience_s: float = 0.0) -> IndexClient:
+async def connect_index(client: Connection, *, max_wait_s: float = 0.0) -> IndexClient:
     """Open a session with the index of a known node. It ends with the client.
 
-    It waits for an index that is starting or behind, and ``patience_s`` for a silent node. Raises RequestFailed
+    It waits for an index that is starting or behind, and ``max_wait_s`` for a silent node. Raises RequestFailed
     ``no_index`` or ``too_few_indexes``, CannotConnect, or StaleAnswer if no node with an index is current.
     """
-    return await open_index(client, IndexClient, patience_s)
+    return await open_index(client, IndexClient, max_wait_s)
 
 
-async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+async def open_index(client: Connection, kind: type[_IndexT], max_wait_s: float = 0.0) -> _IndexT:
     """Open a session with an index as ``connect_index`` does, but as an instance of the given class."""
-    until_s, witnesses = trio.current_time() + patience_s, _witnesses_of(client)
+    until_s, witnesses = trio.current_time() + max_wait_s, _witnesses_of(client)
     while True:
-        index = await find_index(client, kind, patience_s)
+        index = await find_index(client, kind, max_wait_s)
         if witnesses is None or witnesses.trusts(index.node.node_key):
             return index
         others = index._witnesses = witnesses.for_index()
@@ -297,7 +297,7 @@ def _is_trusted(client: Connection, endpoint: Endpoint) -> bool:
     return witnesses is None or endpoint.node_key is None or witnesses.trusts(endpoint.node_key)
 
 
-async def find_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
+async def find_index(client: Connection, kind: type[_IndexT], max_wait_s: float = 0.0) -> _IndexT:
     """Open a session with the first index that is current. Nobody confirms its answers: ``open_index`` adds that."""
     began_s, refused_s, away_s = trio.current_time(), None, 0.0
     while True:
@@ -326,7 +326,7 @@ async def find_index(client: Connection, kind: type[_IndexT], patience_s: float 
                 answered.add(place.node_key)
                 refusal = error
                 if error.code == "index_starting":
-                    if is_trusted or trio.current_time() < began_s + max(patience_s, _START_TIMEOUT_S):
+                    if is_trusted or trio.current_time() < began_s + max(max_wait_s, _START_TIMEOUT_S):
                         is_starting = True
                     else:
                         refusal = RequestFailed(error.what, hint="Ask again later", code="no_index")
@@ -342,7 +342,7 @@ async def find_index(client: Connection, kind: type[_IndexT], patience_s: float 
             refused_s = waited_s if refused_s is None else refused_s
             is_starting = is_starting or waited_s < refused_s + _CATCH_UP_TIMEOUT_S
         if not (stale or is_starting):
-            if not (0 < len(answered) < node_count and waited_s < patience_s):
+            if not (0 < len(answered) < node_count and waited_s < max_wait_s):
                 raise of_index or refusal
             if not away_s:
                 logging.getLogger("p2pledger").warning("no reachable node has an index: waiting for the other nodes")

@@ -15,7 +15,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.labels import MAX_LABELS, Labels, assets_in
 from p2pledger.primitives.responses.views import ShortLine
 from p2pledger.primitives.schema.fields import Account, AssetName, Field
-from p2pledger.primitives.schema.forms import ListOf, Operation, Record, Row
+from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row
 
 
 async def fetch_labels(client: Queries, identifiers: Iterable[bytes]) -> dict[bytes, str]:

@@ -13,16 +13,16 @@ _Page = TypeVar("_Page")
 
 
 async def fetch_all_pages(
-    ask: Callable[..., Awaitable[Viewed[_Page]]], *, key: Callable[[Any], Any] | None = None
+    query: Callable[..., Awaitable[Viewed[_Page]]], *, key: Callable[[Any], Any] | None = None
 ) -> Viewed[_Page]:
     """Fetch all pages of a view, and return one response with all their lines, sorted by ``key`` if given.
 
-    ``ask`` fetches one page, and takes the cursor as ``after``. The other fields are those of the last page.
+    ``query`` fetches one page, and takes the cursor as ``after``. The other fields are those of the last page.
     """
-    page: Any = await ask(after=b"")
+    page: Any = await query(after=b"")
     lines = [*page.statement.lines]
     while page.statement.next:
-        page = await ask(after=page.statement.next)
+        page = await query(after=page.statement.next)
         lines += page.statement.lines
     statement = replace(page.statement, lines=tuple(sorted(lines, key=key) if key else lines))
     whole: Viewed[_Page] = replace(page, statement=statement)

@@ -12,7 +12,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.signing import MAX_RECORDS, KeyNames, RecordSummaries
 from p2pledger.primitives.schema.fields import Reference
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.display import escape_invisible
 
 

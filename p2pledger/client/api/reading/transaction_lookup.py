@@ -156,12 +156,12 @@ async def outcomes_in_block(client: Queries, height: int, wanted: Collection[byt
         return found
     # In a closed network batches and all their receipts are not for everybody. Who can name a transaction is told its.
     is_whole = bool(answer.codes)
-    told = (
+    reported = (
         _receipts_from_batches(client, block, answer.codes, wanted)
         if is_whole
         else _receipts_by_id(client, height, tuple(wanted))
     )
-    async with aclosing(told) as receipts:
+    async with aclosing(reported) as receipts:
         async for identifier, code, operation, valid_until in receipts:
             if code not in _REASONS_WITHOUT_RECEIPT:
                 found[identifier] = Outcome(identifier, height, block.header.time_ms, code, operation)

@@ -16,7 +16,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.queries import CLOCK_QUERY, ClockAnswer
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _UPGRADE_OPERATIONS: Final = frozenset(
     {"Propose", "CastVote", "WithdrawProposal", "Decree", "ActivateRules"}

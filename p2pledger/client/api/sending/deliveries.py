@@ -61,7 +61,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _VALIDITY_BLOCKS: Final = 1_000
 """The number of blocks for which a new transaction is valid, if the network's replay window allows it."""
@@ -680,7 +680,7 @@ class ReliableSubmitter(Submissions):
 
         ``found`` receives the outcomes. Urgent transactions bypass the window, since even a busy node accepts them.
         """
-        waiting, told_later = list(transactions), set[bytes]()
+        waiting, reported_later = list(transactions), set[bytes]()
         moves_before, times_restored = self._failover_count, self.times_restored
         if is_first:  # A refusal that the ledger does not record is not the outcome of another attempt.
             for identifier in waiting:
@@ -701,7 +701,7 @@ class ReliableSubmitter(Submissions):
             if self._has_submitted_untrusted:
                 self._sent_once.difference_update(part)
             if not any(submission.codes):  # The node has accepted all.
-                told_later.update(part)
+                reported_later.update(part)
                 continue
             again = []
             is_lagging = not is_first
@@ -717,7 +717,7 @@ class ReliableSubmitter(Submissions):
                 if code in _RETRYABLE_REASONS or (code == Reason.TOO_FAR_AHEAD and is_lagging):
                     again.append(identifier)
                 elif code in _ACCEPTED_REASONS:
-                    told_later.add(identifier)
+                    reported_later.add(identifier)
                 elif code == Reason.EXPIRED and identifier not in self._sent_once:  # It may have been executed.
                     found[identifier] = await self._outcome_search.find(identifier, transactions[identifier])
                 elif code in _TEMPORARY_REASONS and self._has_submitted_untrusted:
@@ -733,14 +733,14 @@ class ReliableSubmitter(Submissions):
                     await trio.sleep(max(submission.retry_after_ms, _RETRY_MS) / 1_000)
         if moves_before != self._failover_count:
             return 0  # The node that has some of them was left.
-        told: dict[bytes, Outcome] = {}
-        self._collect_outcomes(told_later, told)
-        if told_later:
+        values: dict[bytes, Outcome] = {}
+        self._collect_outcomes(reported_later, values)
+        if reported_later:
             await self._wait_or_fail_over(
-                partial(self._wait_for_outcomes, told_later, told), to_submit=True, timeout_s=_OUTCOME_TIMEOUT_S
+                partial(self._wait_for_outcomes, reported_later, values), to_submit=True, timeout_s=_OUTCOME_TIMEOUT_S
             )
         deferred = 0
-        for identifier, outcome in told.items():
+        for identifier, outcome in values.items():
             if outcome.ok:
                 found[identifier] = outcome
             elif outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.

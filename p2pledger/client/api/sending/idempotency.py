@@ -30,7 +30,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import number_text
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 

@@ -43,7 +43,7 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedge
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Salt
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _TRANSACTION_ENTRY: Final = 1
 _OUTCOME_ENTRY: Final = 2

@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.retired_rules import is_retired
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 if TYPE_CHECKING:  # A client of a development cluster needs neither.
     from p2pledger.client.api.sending.confirmed_outcomes import ConfirmedOutcomes
@@ -86,9 +86,9 @@ class _Stream(ABC, Generic[_T]):
         self._send, self._receive = trio.open_memory_channel[tuple[_T, ...] | Settled](_MAX_BACKLOG)
         self._overflowed = False
 
-    def put(self, told: tuple[_T, ...] | Settled) -> None:
+    def put(self, reported: tuple[_T, ...] | Settled) -> None:
         try:
-            self._send.send_nowait(told)
+            self._send.send_nowait(reported)
         except trio.WouldBlock:
             self._overflowed = True
             self.end()
@@ -112,13 +112,13 @@ class _Stream(ABC, Generic[_T]):
         """Split a message into one item for each transaction."""
 
     async def __anext__(self) -> tuple[_T, ...]:
-        told = await self.next_raw_message()
-        return self._split_message(told) if isinstance(told, Settled) else told
+        reported = await self.next_raw_message()
+        return self._split_message(reported) if isinstance(reported, Settled) else reported
 
     async def page(self) -> list[tuple[_T, ...]]:
         """Return the next message in a list, as the streams of a ``Ledger`` do. It is empty after ``close``."""
-        told = await anext(self, None)
-        return [] if told is None else [told]
+        reported = await anext(self, None)
+        return [] if reported is None else [reported]
 
     async def next_raw_message(self) -> tuple[_T, ...] | Settled:
         """Return the next message undecoded, with its outcomes in columns. It is faster for large volumes."""
@@ -283,9 +283,9 @@ class Submissions(SharedReads):
             if self._evicted_heights:
                 with trio.move_on_after(min(_FIRST_WAIT_S, timeout_s / 2)):
                     await self._wait_for_outcomes(missing, found)
-                known, told = await outcomes_from_index(self, missing) if missing else (0, {})
-                found.update(told)
-                missing.difference_update(told)
+                known, reported = await outcomes_from_index(self, missing) if missing else (0, {})
+                found.update(reported)
+                missing.difference_update(reported)
                 unread = range(max(self._evicted_heights.start, known + 1), self._evicted_heights.stop)
                 left_to_read = len(unread)
                 for height in reversed(unread):

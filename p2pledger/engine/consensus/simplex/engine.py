@@ -739,14 +739,14 @@ class Simplex(Engine):
         if built.view < self._view or held is None or held.build_asked is None:
             self.counters["stale_build"] += 1
             return
-        asked, held.build_asked = held.build_asked, None
+        requested, held.build_asked = held.build_asked, None
         if built.block is None:
             held.build_declined_ms = self._now_ms
             return
         if VoteKind.NOTARISE in held.own or VoteKind.NULLIFY in held.own:
             return
         header = built.block.header
-        assert header.parent == asked, "the node built on another parent"
+        assert header.parent == requested, "the node built on another parent"
         is_early = built.view > self._view
         parent = self._early_parent(built.view) if is_early else self._parent_of_proposal(self._view, header.parent)
         if parent is None:
@@ -760,7 +760,7 @@ class Simplex(Engine):
         vote = self._sign_vote(held, VoteKind.NOTARISE, built.view, built.block.id)
         if vote is None:
             # No other block is asked for in this view: the signer may have signed this one.
-            held.build_asked, held.is_build_early = asked, False
+            held.build_asked, held.is_build_early = requested, False
             return
         proposal = Proposal(built.block, vote)
         self._hold_proposal(held, proposal)
@@ -1232,8 +1232,10 @@ class Simplex(Engine):
         """[D] Request missing certificates: immediately once in a view, and again with each resend."""
         wanted, self._certificates_wanted = self._certificates_wanted, None
         if wanted is not None:
-            asked = self._last_certificate_request
-            if asked is None or (asked[0] != self._view and self._now_ms >= asked[1] + self._timeouts.interval_ms):
+            requested = self._last_certificate_request
+            if requested is None or (
+                requested[0] != self._view and self._now_ms >= requested[1] + self._timeouts.interval_ms
+            ):
                 self._last_certificate_request = (self._view, self._now_ms)
                 self._out.append(WantCertificates(*wanted))
         if not self._tree.missing:
@@ -1252,8 +1254,8 @@ class Simplex(Engine):
         Such a sender gets no reply. Otherwise two nodes would answer each other forever over a link that is slower than
         the rate limit.
         """
-        said = certificate.kind, certificate.view, certificate.block
-        return any((own.kind, own.view, own.block) == said for own in self.newest_certificates())
+        stated = certificate.kind, certificate.view, certificate.block
+        return any((own.kind, own.view, own.block) == stated for own in self.newest_certificates())
 
     def _send_catch_up(self, sender: bytes, *first: Certificate, omitted: Certificate | None = None) -> None:
         """[D] Send the newest certificates, at a bounded rate, to a peer whose message is for a past view.

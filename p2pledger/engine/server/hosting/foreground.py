@@ -31,24 +31,24 @@ _PRINTED_EVENT_PREFIXES: Final = (
 """The prefixes of the events that are printed, besides health, warnings and errors. The log has all events."""
 
 
-def run_in_foreground(config: ServerConfig, say: Callable[[str], None], *, keeps_session_key: bool = False) -> None:
+def run_in_foreground(config: ServerConfig, echo: Callable[[str], None], *, keeps_session_key: bool = False) -> None:
     """Run a node until SIGTERM or SIGINT. Raises the errors of ``serve``, in a group."""
     compared: set[object] = set()
 
     def print_line(line: str) -> None:
         with suppress(OSError):  # A node goes on when nobody reads its output.
             if runner.can_write():
-                say(line if line.isprintable() else repr(line))
+                echo(line if line.isprintable() else repr(line))
 
     warnings = LogLimit(lambda event, count: print_line(f"warning: {count} more of {event} are in node.log"), limit=10)
 
-    def echo(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-        told = dict(fields)
+    def print_event(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+        reported = dict(fields)
         if event == "health":
-            line = f"{told['state']}: {told['sentence']}"
-        elif event == "root_agrees" and told["name"] not in compared:
-            compared.add(told["name"])
-            line = f"{told['name']} has the same state root at height {told['height']}"
+            line = f"{reported['state']}: {reported['sentence']}"
+        elif event == "root_agrees" and reported["name"] not in compared:
+            compared.add(reported["name"])
+            line = f"{reported['name']} has the same state root at height {reported['height']}"
         else:
             is_main = level in ("error", "critical") or event.startswith(_PRINTED_EVENT_PREFIXES)
             if not (is_main or (level == "warning" and warnings.take(event))):
@@ -65,7 +65,7 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None], *, keeps
 
     async def run_node(background: trio.Nursery) -> None:
         async with trio.open_nursery() as nursery:
-            server = await nursery.start(partial(serve, config, echo=echo, probe=runner.probe))
+            server = await nursery.start(partial(serve, config, echo=print_event, probe=runner.probe))
             runner.on_stop = server.stop
             if keeps_session_key:
                 from p2pledger.engine.server.reading_key import renew_reading_key  # Other starts do not need it.

@@ -147,12 +147,12 @@ class Monitor:
             PeerHealth(
                 names.get(key, each.identity.name),
                 key.hex(),
-                told.version,
-                told.rules,
+                reported.version,
+                reported.rules,
                 peer.reports.clock_offset_ms(each),
             )
             for key, each in peer.nodes.items()
-            if (told := each.release) is not None
+            if (reported := each.release) is not None
         ]
         return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
 

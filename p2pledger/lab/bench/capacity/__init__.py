@@ -72,7 +72,7 @@ from p2pledger.lab.bench.capacity.settings import DEFAULT_SIZES as DEFAULT_SIZES
 from p2pledger.lab.bench.capacity.settings import FOUR_REGIONS as FOUR_REGIONS
 from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.capacity.settings import interval_parameters as interval_parameters
-from p2pledger.lab.bench.capacity.verdict import judge as judge
+from p2pledger.lab.bench.capacity.verdict import validate as validate
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.results import Results
@@ -100,7 +100,7 @@ def measure_capacity(settings: Settings, folder: Path, progress: Progress) -> Re
     def start(run: Plan, within_s: float | None) -> dict[str, Any]:
         nonlocal done
         done += 1
-        progress.say(f"run {done}: blocks of {run.parameters['block_bytes']:,} bytes, {run.arrivals}")
+        progress.echo(f"run {done}: blocks of {run.parameters['block_bytes']:,} bytes, {run.arrivals}")
         values = fresh_run("settling", asdict(run), progress, within_s)
         for block in values["block_times"]:  # A sample for each batch and node would make long runs too large to read.
             block.pop("broadcast_us", None)

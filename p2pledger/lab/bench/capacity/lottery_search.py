@@ -31,7 +31,7 @@ from p2pledger.lab.bench.capacity.settings import Settings
 from p2pledger.lab.bench.capacity.verdict import Keep, Rows, empty_row, is_unmeasured
 from p2pledger.lab.bench.propagation import stale_share
 
-_MOST_STALE: Final = 0.01
+_MAX_STALE: Final = 0.01
 """The largest share of blocks that may have a competing block, if a block size is to count as secure."""
 _CONNECTED: Final = 0.9
 """Share of the nodes that have to know a block before the next one is due."""
@@ -75,7 +75,7 @@ def search_by_luck(settings: Settings, start: Start, left: Budget, keep: Keep) -
             rows[number] = empty_row(size_bytes) | luck_of(found, size_bytes, slot_ms)
             keep(rows)
     connected = [row["size_bytes"] for row in rows if row["d90_ms"] is not None and row["d90_ms"] <= row["interval_ms"]]
-    secure = [row["size_bytes"] for row in rows if row["stale_share"] is not None and row["stale_share"] <= _MOST_STALE]
+    secure = [row["size_bytes"] for row in rows if row["stale_share"] is not None and row["stale_share"] <= _MAX_STALE]
     frontier = [
         {"size_bytes": row["size_bytes"], "bytes_per_s": None if is_unmeasured(row) else row["bytes_per_s"] or 0}
         for row in rows
@@ -110,11 +110,11 @@ def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict
     why = []
     if d90_ms is None or d90_ms > interval_ms:
         why.append("a block does not reach 90 % of the network before the next one")
-    if stale is None or stale > _MOST_STALE:
+    if stale is None or stale > _MAX_STALE:
         why.append("more than 1 % of the blocks have a competing block")
         if whole and slot_ms:
             at_once = fmean(stale_share([curve[0], (0.001, 1.0)], interval_ms, slot_ms) for curve in whole)
-            if at_once > _MOST_STALE:
+            if at_once > _MAX_STALE:
                 why[-1] += f"; {at_once:.1%} have one in the same slot, at any block size"
     return {
         "interval_ms": round(interval_ms, 1),

@@ -10,7 +10,7 @@ from typing import Any, Final
 from p2pledger.lab.bench.capacity.budget import Run
 from p2pledger.lab.bench.capacity.saturation import DRAIN_OBJECTIVES, QUICK_WARMUP_S, SHARE, Saturated, interval_ms_of
 from p2pledger.lab.bench.capacity.settings import Settings, pace_parameters, sized
-from p2pledger.lab.bench.capacity.verdict import empty_row, is_fill_alone, judge, why_unusable
+from p2pledger.lab.bench.capacity.verdict import empty_row, is_fill_alone, validate, why_unusable
 from p2pledger.lab.bench.lateness import withheld_figures
 from p2pledger.lab.bench.propagation import BlockTimes
 from p2pledger.lab.bench.tables import histogram_of
@@ -92,7 +92,7 @@ def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run:
     fill = round(fmean(block.size_bytes for block in loaded) / found.size_bytes, 3) if loaded else 0.0
     span_s = (loaded[-1].made_us - loaded[0].made_us) / 1e6 if len(loaded) > 1 else 0.0
     carried = sum(block.size_bytes for block in loaded[1:]) / span_s if span_s else 0.0
-    why = judge(values, fill, settings.objective_ms)
+    why = validate(values, fill, settings.objective_ms)
     return row | {
         "bytes_per_s": round(load.share * found.bytes_per_s),
         "p50_ms": histogram.milliseconds(0.50),

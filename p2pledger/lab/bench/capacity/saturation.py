@@ -28,13 +28,13 @@ _QUICK_SATURATING_S: Final = 10.0
 """Longest window of a quick measurement in which a network is saturated."""
 SATURATING_BLOCKS: Final = 25
 """The number of blocks for which a saturated network is observed."""
-_LEAST_FULL: Final = 5
+_MIN_FULL: Final = 5
 """The fewest intervals between full blocks that give a result."""
 _HEADROOM: Final = 1.8
 """The load offered for saturation, as a multiple of the estimated capacity."""
 _ATTEMPTS: Final = 3
 """The most runs that try to fill the blocks of one size."""
-_MOST_PER_S: Final = 9_000.0
+_MAX_PER_S: Final = 9_000.0
 """The highest rate that the load generator is asked for, in orders per second."""
 _ORDER_BYTES: Final = 460.0
 """The assumed size of an order, until one is measured."""
@@ -107,7 +107,7 @@ def saturating_s(settings: Settings, guess_s: float) -> tuple[float, float]:
 
 def saturating_rate(size_bytes: int, guess_s: float) -> float:
     """Return the orders per second to offer for saturating blocks of this size."""
-    return min(_MOST_PER_S, _HEADROOM * size_bytes / (_ORDER_BYTES * guess_s))
+    return min(_MAX_PER_S, _HEADROOM * size_bytes / (_ORDER_BYTES * guess_s))
 
 
 def saturate(
@@ -149,13 +149,13 @@ def saturate(
             if min(before.size_bytes, after.size_bytes) >= FULL * size_bytes
         ]
         # A few full blocks among others are a burst: the network was not saturated.
-        is_filled = len(intervals) >= (_LEAST_FULL if base.engine in BY_LUCK else max(_LEAST_FULL, len(times) / 2))
-        enough = tuple(intervals) if len(intervals) >= _LEAST_FULL else ()
+        is_filled = len(intervals) >= (_MIN_FULL if base.engine in BY_LUCK else max(_MIN_FULL, len(times) / 2))
+        enough = tuple(intervals) if len(intervals) >= _MIN_FULL else ()
         found = Saturated(size_bytes, enough, values["transaction_bytes"], times, (), paced_ms)
         if is_filled or attempt + 1 == _ATTEMPTS or not again():
             break
-        if rate < _MOST_PER_S:
-            rate = min(_MOST_PER_S, 2 * rate)
+        if rate < _MAX_PER_S:
+            rate = min(_MAX_PER_S, 2 * rate)
             continue
         if base.engine != "simplex" or paced_ms or not found.carried_per_s:
             break

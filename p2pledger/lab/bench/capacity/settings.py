@@ -105,9 +105,9 @@ def pace_parameters(plan: Plan, interval_ms: float) -> dict[str, int]:
 
 
 def _least_interval(least_ms: int) -> dict[str, int]:
-    patience_ms = max(2_000, 4 * least_ms)
+    timeout_ms = max(2_000, 4 * least_ms)
     return {
         "block_interval_ms": least_ms,
-        "view_timeout_ms": patience_ms,
-        "view_timeout_cap_ms": max(16_000, patience_ms),
+        "view_timeout_ms": timeout_ms,
+        "view_timeout_cap_ms": max(16_000, timeout_ms),
     }

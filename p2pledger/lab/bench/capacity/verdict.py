@@ -28,7 +28,7 @@ def empty_row(size_bytes: int) -> dict[str, Any]:
     return {**dict.fromkeys(_COLUMNS), "size_bytes": size_bytes}
 
 
-def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]:
+def validate(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]:
     """Return the reasons why a probe fails; empty if it passes."""
     why = why_unusable(run, objective_ms)
     histogram = histogram_of(run)
@@ -77,5 +77,5 @@ def is_fill_alone(row: Mapping[str, Any]) -> bool:
 
 def is_unmeasured(row: Mapping[str, Any]) -> bool:
     """Return whether a row has no valid figures: time ran out, a run was wrong, or the generator was late."""
-    asked = row["interval_ms"] if row["share"] is None else row["fill"]
-    return asked is None
+    requested = row["interval_ms"] if row["share"] is None else row["fill"]
+    return requested is None

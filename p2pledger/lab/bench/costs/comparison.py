@@ -95,7 +95,7 @@ async def compare(
     seed: int,
     validators: int,
     rate_per_s: float,
-    say: Callable[[str], None] = lambda text: None,
+    echo: Callable[[str], None] = lambda text: None,
     overrides: Mapping[str, int] | None = None,
     network: Path | None = None,
     keep: Callable[[tuple[Figure, ...]], None] = lambda figures: None,
@@ -106,7 +106,7 @@ async def compare(
     """
     workload, ways = sales(seed, trades), {}
     for way, count, links in ((REGISTRAR, 1, None), (CONSORTIUM, validators, network)):
-        say(f"settling {trades:,} trades on the {way}")
+        echo(f"settling {trades:,} trades on the {way}")
         ways[way] = await settle_on_ledger(workload, count, seed, rate_per_s, overrides, links)
         if way == REGISTRAR and not ways[way].unsettled:
             keep(tuple(_figures(ways)))

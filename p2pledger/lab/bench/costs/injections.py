@@ -52,14 +52,14 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
-_PATIENCE_S: Final = 120.0
+_TIMEOUT_S: Final = 120.0
 
 
 async def _send(client: Client, consortium: Consortium, party: str, operation: Operation) -> Outcome:
     payer, keys = consortium.account(party), [consortium.keypair(party)]
-    return await client.transact([operation], payer, keys, timeout_s=_PATIENCE_S)
+    return await client.transact([operation], payer, keys, timeout_s=_TIMEOUT_S)
 
 
 def _refusal(outcome: Outcome) -> str:
@@ -127,7 +127,7 @@ async def stage_disputes(client: Client, consortium: Consortium) -> tuple[Disput
     legs = delivery_versus_payment(
         seller=seller, buyer=buyer, security=asset_id(BOND), quantity=1, money=asset_id(CASH), price=10_000
     )
-    trade = await client.transact(legs, buyer, keys, timeout_s=_PATIENCE_S)
+    trade = await client.transact(legs, buyer, keys, timeout_s=_TIMEOUT_S)
     trade.check()
     genuine = await fetch_holding_proof(client, genesis, buyer, asset_id(BOND), least_height=trade.height)
 

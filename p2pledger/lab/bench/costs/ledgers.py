@@ -27,8 +27,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 PACED_SHARE: Final = 0.1
 _GATEWAYS: Final = 4
-_PATIENCE_S: Final = 120.0
-_PATIENCE_PER_EXECUTION_S: Final = 0.005
+_TIMEOUT_S: Final = 120.0
+_TIMEOUT_PER_EXECUTION_S: Final = 0.005
 """The waiting time to allow per trade and node, in seconds.
 
 The last trade of a burst waits until every node has executed all the others, on shared cores.
@@ -55,7 +55,7 @@ async def settle_on_ledger(
     async with Cluster(
         validators, seed=seed, brokers=len(BROKERS), opening=False, overrides=overrides, network=network
     ) as cluster:
-        await open_world(cluster, _WORLD, timeout_s=_PATIENCE_S)
+        await open_world(cluster, _WORLD, timeout_s=_TIMEOUT_S)
         desk, paced, burst = OrderDesk(cluster.consortium, seed), Phase(), Phase()
         latencies_s: list[float] = []
         holdings: list[Holdings] = []
@@ -118,14 +118,14 @@ async def _run(
         nodes=len(cluster.nodes),
         gateways=_GATEWAYS,
         connect=connect,
-        patience_s=_PATIENCE_S + len(sales) * len(cluster.nodes) * _PATIENCE_PER_EXECUTION_S,
+        max_wait_s=_TIMEOUT_S + len(sales) * len(cluster.nodes) * _TIMEOUT_PER_EXECUTION_S,
         signed_ahead=len(sales),
     )
     await load.sign_ahead()
     begun = await used()
     await load.run()
     result = load.result()
-    await wait_agreement(cluster, _PATIENCE_S, load.last_height)  # The work of the slowest node counts too.
+    await wait_agreement(cluster, _TIMEOUT_S, load.last_height)  # The work of the slowest node counts too.
     ended = await used()
     return load, Phase(
         before.settled + result.committed,

@@ -64,9 +64,9 @@ def local_cores() -> int:
 
 def measure_costs(progress: Progress) -> Costs:
     """Measure all costs, in about ten seconds. This starts two validators on loopback."""
-    progress.say("measuring sockets and the disk")
+    progress.echo("measuring sockets and the disk")
     costs = measure_sockets_and_disk()
-    progress.say("measuring the processor time of two real validators")
+    progress.echo("measuring the processor time of two real validators")
     seconds = _PAIR_WARMUP_S + _PAIR_SECONDS
     plan = Plan(arrivals=f"fixed:{_PAIR_RATE}", seconds=seconds, warmup_s=_PAIR_WARMUP_S, validators=2, gateways=2)
     real = fresh_run("settling", asdict(plan), Silent())

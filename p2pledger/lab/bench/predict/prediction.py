@@ -130,11 +130,11 @@ def predict(
 
     load_average = round(os.getloadavg()[0], 2)
     costs = measure_costs(watcher)
-    watcher.say("measuring the time per block, batch and trade")
+    watcher.echo("measuring the time per block, batch and trade")
     units = measure_unit_costs(Trial(probe_setup(setup), costs, watcher))
 
     def simulate(count: int) -> tuple[Sample, Capacity]:
-        watcher.say(f"simulating {count} validators at {rate:,} trades/s")
+        watcher.echo(f"simulating {count} validators at {rate:,} trades/s")
         sized = replace(setup, validators=count)
         trial = Trial(sized, costs, watcher)
         sample = trial.offer(rate, _WARMUP_S + seconds, _WARMUP_S)
@@ -173,7 +173,7 @@ def check_cluster(
 ) -> ClusterCheck:
     """Predict a cluster that shares this machine's cores, then run it as ``bench finality`` does."""
     count = setup.validators
-    progress.say(f"simulating {count} validators on {local_cores()} shared cores")
+    progress.echo(f"simulating {count} validators on {local_cores()} shared cores")
     links_only = Trial(setup, Costs(), progress, shared_cores=local_cores(), meter_ns=lambda: 0)
     free = links_only.offer(rate, seconds, _REAL_WARMUP_S)
     sample = Trial(setup, costs, progress, shared_cores=local_cores()).offer(rate, seconds, _REAL_WARMUP_S)
@@ -216,7 +216,7 @@ def check_capacity(
     warmup_s = max(0.5, base.percentile_ms(0.99) / 1_000)
 
     def offer(rate: int, limit_s: float) -> Sample:
-        progress.say(f"simulating {setup.validators} validators at {rate:,} trades/s")
+        progress.echo(f"simulating {setup.validators} validators at {rate:,} trades/s")
         trial = Trial(setup, costs, progress)
         return trial.offer(rate, warmup_s + _LOADED_S, warmup_s, slot_us=SLOT_US, limit_s=limit_s)
 

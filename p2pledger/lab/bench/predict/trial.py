@@ -71,7 +71,7 @@ class Sample:
 class Silent:
     """A progress receiver that discards everything."""
 
-    def say(self, sentence: str, /) -> None:
+    def echo(self, sentence: str, /) -> None:
         pass
 
     def show(self, elapsed_s: float, expected_s: float, done: int, /) -> None:

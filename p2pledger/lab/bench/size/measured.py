@@ -25,7 +25,7 @@ from p2pledger.lab.bench.outage import most_central
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate, round_size
 from p2pledger.lab.bench.size.budget import Budget
-from p2pledger.lab.bench.size.question import Question
+from p2pledger.lab.bench.size.goal import Goal
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample
@@ -96,19 +96,17 @@ class _Run:
 class Measurement:
     """Fills an answer. Raises P2PLedgerError if a run cannot be made, or fails its correctness checks."""
 
-    def __init__(
-        self, question: Question, answer: Answer, machine: Machine, run: Runner, budget: Budget | None = None
-    ) -> None:
-        self._question = question
+    def __init__(self, goal: Goal, answer: Answer, machine: Machine, run: Runner, budget: Budget | None = None) -> None:
+        self._question = goal
         self._answer = answer
         self._machine = machine
         self._runner = run
-        self._budget = budget or Budget(question.budget_s)
+        self._budget = budget or Budget(goal.budget_s)
         self._with_stages: dict[tuple[Point, int], _Run] = {}
 
     def steps(self) -> Iterator[str]:
         """Yield the title of each step, and then take it."""
-        question, answer, rate = self._question, self._answer, self._question.rate
+        goal, answer, rate = self._question, self._answer, self._question.rate
         yield "latency"
         self._measure_latency(min(rate, _FIRST_RATE))
         yield "settings"
@@ -124,7 +122,7 @@ class Measurement:
             answer.rough["Bottleneck"] = "no run overloaded the network"
         rate = rate if is_carried else round_rate(peak / 2)
         latency = self._measure_latency(rate, _AFTER_PEAK)
-        if question.can_lose_one:
+        if goal.can_lose_one:
             yield "lost validator"
             self._measure_outage(rate)
         yield "sustained rate"
@@ -132,12 +130,12 @@ class Measurement:
         if "Peak rate" in answer.rough:  # A lack of time must not make the goal look borderline.
             candidate = max(candidate, rate)
         held = self._hold(candidate)
-        if held and question.is_in_time(held.row):
+        if held and goal.is_in_time(held.row):
             answer.within_goal = held.row
-        elif held and question.is_in_time(latency):
+        elif held and goal.is_in_time(latency):
             yield "rate within the goal"
             self._hold_within_goal(held.row, rate)
-        if held and not question.is_elastic:
+        if held and not goal.is_elastic:
             yield "block size"
             self._shrink_blocks(held)
         yield "stages of a trade"
@@ -147,9 +145,9 @@ class Measurement:
                 self._measure_latency(rate)
             if (count := len(self._rows_of("latency", answer.point, rate))) < _LATENCY_RUNS:
                 answer.rough["Latency"] = f"from {count} of {_LATENCY_RUNS} runs"
-        if answer.point != question.first_point:
+        if answer.point != goal.first_point:
             self._measure_before(rate)
-        if held and answer.useful_block_bytes and not question.is_elastic:
+        if held and answer.useful_block_bytes and not goal.is_elastic:
             self._plot_block_limit(held.row.offered_per_s)
 
     def _fits(self, plan: Plan, rate: int, later_share: float = 0.0, runs: int = 1) -> bool:
@@ -191,14 +189,14 @@ class Measurement:
             self._answer.before = self._run("before", plan, rate).row
 
     def _measure_outage(self, rate: int) -> None:
-        question, answer = self._question, self._answer
+        goal, answer = self._question, self._answer
         plan = self._plan(answer.point, rate, _LATENCY_S)
         if not self._fits(plan, rate, _AFTER_OUTAGE):
             answer.rough["One validator lost"] = "not measured"
             return
-        local = validator_names(question.validators)
+        local = validator_names(goal.validators)
         lost = most_central(local, Topology.parse(plan.network))
-        answer.lost_validator = (question.names or local)[local.index(lost)]
+        answer.lost_validator = (goal.names or local)[local.index(lost)]
         answer.outage = self._run("outage", plan, rate).row
 
     def measure_stages(self, rate: int) -> None:
@@ -275,7 +273,7 @@ class Measurement:
 
     def _choose_pace(self, first: _Run) -> _Run:
         """Adopt another block interval and batch delay if they clearly win twice. Return a run with the choice."""
-        question, start, rate = self._question, self._answer.point, first.row.offered_per_s
+        goal, start, rate = self._question, self._answer.point, first.row.offered_per_s
 
         def run_at(point: Point) -> _Run:
             return self._run_traced("settings", point, rate)
@@ -287,10 +285,10 @@ class Measurement:
             return fits
 
         def beats(one: _Run, other: _Run) -> bool:
-            is_met, was_met = ((run.row.p99_ms or inf) <= question.objective_ms for run in (one, other))
+            is_met, was_met = ((run.row.p99_ms or inf) <= goal.objective_ms for run in (one, other))
             return is_met >= was_met and one.median_ms * (1 if is_met > was_met else _CLEAR_GAIN) < other.median_ms
 
-        points = {question.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
+        points = {goal.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
         best = first
         for point in sorted(points - {start}):
             if point.block_interval_ms < first.median_ms and has_time(1):
@@ -313,20 +311,20 @@ class Measurement:
         A hold gives up half of its length for the remaining latency runs, and more for the block size. If that is not
         enough, the sustained rate takes precedence, since the block size is sought at that rate.
         """
-        question, point, sustained = self._question, self._answer.point, self._answer.sustained
-        if not question.may_shorten_hold:
-            return self._plan(point, rate, question.hold_s)
+        goal, point, sustained = self._question, self._answer.point, self._answer.sustained
+        if not goal.may_shorten_hold:
+            return self._plan(point, rate, goal.hold_s)
         search_s = self._block_search_s(sustained.offered_per_s if sustained else rate)
-        latency = self._plan(point, question.rate, _LATENCY_S)
-        latencies_s = (_LATENCY_RUNS - 1) * self._budget.estimate_s(None, min(rate, question.rate), latency.seconds)
-        lengths_s = range(question.hold_s, _MIN_HOLD_S - 1, -5)
-        choices = [(seconds, search_s + latencies_s) for seconds in lengths_s if 2 * seconds > question.hold_s]
-        shorter_s = [seconds for seconds in lengths_s if 2 * seconds <= question.hold_s]
+        latency = self._plan(point, goal.rate, _LATENCY_S)
+        latencies_s = (_LATENCY_RUNS - 1) * self._budget.estimate_s(None, min(rate, goal.rate), latency.seconds)
+        lengths_s = range(goal.hold_s, _MIN_HOLD_S - 1, -5)
+        choices = [(seconds, search_s + latencies_s) for seconds in lengths_s if 2 * seconds > goal.hold_s]
+        shorter_s = [seconds for seconds in lengths_s if 2 * seconds <= goal.hold_s]
         choices += [(seconds, search_s) for seconds in shorter_s]
         if sustained is None:
             choices += [(seconds, 0.0) for seconds in shorter_s]
         for seconds, later_s in choices:
-            if self._fits(plan := self._plan(point, rate, seconds), rate, later_s / question.budget_s):
+            if self._fits(plan := self._plan(point, rate, seconds), rate, later_s / goal.budget_s):
                 return plan
         return None
 
@@ -363,7 +361,7 @@ class Measurement:
 
     def _hold_within_goal(self, held: Row, stated: int) -> None:
         """Hold lower rates until one meets the goal. A long run at the ``stated`` rate replaces its short one."""
-        question, answer, sustained = self._question, self._answer, held.offered_per_s
+        goal, answer, sustained = self._question, self._answer, held.offered_per_s
         rates = [round_rate(sustained / 2), round_rate(sustained / 6)]
         if stated <= sustained:
             rates = [*(rate for rate in rates if rate > stated), stated]
@@ -375,7 +373,7 @@ class Measurement:
             row = held if rate == sustained else self._run_hold("Rate within the goal", plan, rate).row
             if rate == stated:
                 answer.latency = row
-            if question.is_in_time(row):
+            if goal.is_in_time(row):
                 answer.within_goal = row
                 return
 

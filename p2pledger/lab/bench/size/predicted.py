@@ -15,9 +15,9 @@ from p2pledger.lab.bench.predict.placement import names_of, placed
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.lab.bench.size.answer import SUSTAINED_SHARE, Answer, Row, round_rate, round_size
 from p2pledger.lab.bench.size.budget import Budget
+from p2pledger.lab.bench.size.goal import Goal
 from p2pledger.lab.bench.size.links import local_names
 from p2pledger.lab.bench.size.measured import Measurement
-from p2pledger.lab.bench.size.question import Question
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -35,14 +35,14 @@ _BOTTLENECKS: Final = {
 }
 
 
-def prediction_steps(question: Question, answer: Answer, stand_in: Measurement, budget: Budget) -> Iterator[str]:
+def prediction_steps(goal: Goal, answer: Answer, stand_in: Measurement, budget: Budget) -> Iterator[str]:
     """Fill an answer, in steps like those of ``Measurement``. Raises P2PLedgerError if the simulation is overloaded."""
-    count, simulated = question.validators, min(question.rate, _MAX_SIMULATED_PER_S)
+    count, simulated = goal.validators, min(goal.rate, _MAX_SIMULATED_PER_S)
     roomy = answer.point  # The largest blocks that a vote allows, so that the model shows the next limit.
-    while (larger := question.change(roomy, block_bytes=2 * roomy.block_bytes)) != roomy:
+    while (larger := goal.change(roomy, block_bytes=2 * roomy.block_bytes)) != roomy:
         roomy = larger
-    parameters = {name: value for name, value in question.parameters(roomy).items() if name not in VOTE_ONLY_PARAMETERS}
-    setup = Setup(count, Topology.parse(question.network), parameters, question.seed)
+    parameters = {name: value for name, value in goal.parameters(roomy).items() if name not in VOTE_ONLY_PARAMETERS}
+    setup = Setup(count, Topology.parse(goal.network), parameters, goal.seed)
     yield "this machine's costs"
     costs = measure_costs(Silent())
     units = capacity.measure_unit_costs(Trial(capacity.probe_setup(setup), costs, Silent()))
@@ -82,7 +82,7 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement, 
         return Row(phase, "predicted", *answer.point, rate, p50_ms, p99_ms)
 
     sustained, answer.peak_per_s = round_rate(SUSTAINED_SHARE * peak), round_rate(peak)
-    rate = question.rate if question.rate <= peak else round_rate(peak / 2)
+    rate = goal.rate if goal.rate <= peak else round_rate(peak / 2)
     answer.bottleneck = _BOTTLENECKS.get(limits.limited_by, limits.limited_by)
     answer.evidence = f"a validator's {limits.limited_by} is {capacity.MAX_UTILISATION:.0%} used"
     answer.trade_bytes = base.trade_bytes
@@ -92,21 +92,21 @@ def prediction_steps(question: Question, answer: Answer, stand_in: Measurement, 
     answer.latency, answer.sustained = row_at("latency", rate, requested), row_at("hold", sustained)
     rates = sorted({round_rate(peak * share) for share in (0.03, 0.1, 0.2, 0.4, 0.8)})
     answer.rows += [answer.latency, answer.sustained, *(row_at("load", each) for each in rates)]
-    in_time = (row for row in answer.rows if row.offered_per_s <= sustained and question.is_in_time(row))
+    in_time = (row for row in answer.rows if row.offered_per_s <= sustained and goal.is_in_time(row))
     answer.within_goal = max(in_time, key=lambda row: row.offered_per_s, default=None)
     answer.rows += [replace(row_at("block size", each), block_bytes=mean_block_bytes(each)) for each in rates]
 
     yield "lost validator"
-    if question.can_lose_one and budget.left_s < simulation_s:
+    if goal.can_lose_one and budget.left_s < simulation_s:
         answer.rough["One validator lost"] = "not simulated"
-    elif question.can_lose_one:
+    elif goal.can_lose_one:
         names = names_of(count)
         lost = names.index(most_central(names, setup.links()))
         trial.network.validators[lost].set_fault("dead")
         del trial.network.clients[lost]
         local = local_names(count)  # The simulation may give the same place another name.
-        lost = local.index(most_central(local, placed(Topology.parse(question.network), local)))
-        answer.lost_validator = (question.names or local)[lost]
+        lost = local.index(most_central(local, placed(Topology.parse(goal.network), local)))
+        answer.lost_validator = (goal.names or local)[lost]
         answer.outage = row_at("outage", rate, trial.offer(simulated, _SECONDS, _WARMUP_S))
         answer.rows.append(answer.outage)
     yield "stages of a trade"

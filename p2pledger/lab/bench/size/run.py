@@ -24,44 +24,42 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Answer
 from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.conclusion import summary_of
+from p2pledger.lab.bench.size.goal import Goal
 from p2pledger.lab.bench.size.links import typical_seed
 from p2pledger.lab.bench.size.measured import Measurement
 from p2pledger.lab.bench.size.page import load_plot
 from p2pledger.lab.bench.size.predicted import prediction_steps
-from p2pledger.lab.bench.size.question import Question
 from p2pledger.primitives.errors import P2PLedgerError
 
 
 def size_network(
-    question: Question, folder: Path, progress: Progress, *, on_finding: Callable[[str], None] | None = None
+    goal: Goal, folder: Path, progress: Progress, *, on_finding: Callable[[str], None] | None = None
 ) -> Results:
     """Answer a question. The folder gets each run, report.html and latency.svg, also after an interruption.
 
     ``on_finding``, or else ``progress``, gets each finding when it is new or has changed. Raises InvalidInput or
     BadConfiguration before anything runs, and P2PLedgerError if a run fails.
     """
-    budget = Budget(question.budget_s)
-    question.check()
+    budget = Budget(goal.budget_s)
+    goal.check()
     with TemporaryDirectory() as beside_the_nodes:
         machine = describe_machine(Path(beside_the_nodes))
-    note = f"{question.validators} validator{'s' * (question.validators > 1)} {question.links}"
-    note += f", with the workload {question.workload}" + " (delivery versus payment)" * (question.workload == "dvp")
-    note += f" and {question.origin}" * bool(question.origin)
-    if question.is_predicted:
+    note = f"{goal.validators} validator{'s' * (goal.validators > 1)} {goal.links}"
+    note += f", with the workload {goal.workload}" + " (delivery versus payment)" * (goal.workload == "dvp")
+    note += f" and {goal.origin}" * bool(goal.origin)
+    if goal.is_predicted:
         note += f". Predicted for a machine each, with one core like this machine's ({machine.cpu})"
     else:
         note += f". Measured on one machine, where all processes share {machine.cores} cores ({machine.cpu})"
     note += f", on {time.strftime('%Y-%m-%d')}"
-    results = Results.create(folder, "size", asdict(question), machine, note)
-    question = replace(
-        question, seed=typical_seed(Topology.parse(question.network), question.validators, question.seed)
-    )
-    answer = Answer(question.first_point)
+    results = Results.create(folder, "size", asdict(goal), machine, note)
+    goal = replace(goal, seed=typical_seed(Topology.parse(goal.network), goal.validators, goal.seed))
+    answer = Answer(goal.first_point)
     bar = _Bar(progress, budget, answer)
     reported: dict[str, str] = {}
 
     def save() -> None:
-        results.summary = summary_of(question, answer, is_complete=results.status == "complete")
+        results.summary = summary_of(goal, answer, is_complete=results.status == "complete")
         results.keep([asdict(row) for row in answer.rows])
 
     def report_findings() -> None:
@@ -69,7 +67,7 @@ def size_network(
         for topic, text in results.summary["findings"].items():
             if reported.get(topic) != text:
                 reported[topic] = text
-                (on_finding or progress.say)(f"{topic}. {text}")
+                (on_finding or progress.echo)(f"{topic}. {text}")
 
     def run(phase: str, plan: Plan) -> dict[str, Any]:
         report_findings()
@@ -78,13 +76,13 @@ def size_network(
         results.add_run({**values, "phase": phase})
         return values
 
-    real = Measurement(question, answer, machine, run, budget)
+    real = Measurement(goal, answer, machine, run, budget)
     bar.start()
     try:
         with TemporaryFolder("p2pledger-bench-") as signatures:
-            for title in prediction_steps(question, answer, real, budget) if question.is_predicted else real.steps():
+            for title in prediction_steps(goal, answer, real, budget) if goal.is_predicted else real.steps():
                 report_findings()
-                progress.say(f"sizing: {title}")
+                progress.echo(f"sizing: {title}")
         results.status = "complete"
     except P2PLedgerError as error:
         if "--seconds" in error.hint:  # It is an option of the other benchmarks.

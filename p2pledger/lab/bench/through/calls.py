@@ -104,12 +104,12 @@ async def serving(log: Path, *words: str) -> AsyncIterator[tuple[int, int]]:
         deadline_s = trio.current_time() + _START_WITHIN_S
         while True:
             has_ended = process.poll() is not None
-            said = await trio.Path(log).read_text(encoding="utf-8", errors="replace")
-            if found := _LISTENING.search(said):
+            stated = await trio.Path(log).read_text(encoding="utf-8", errors="replace")
+            if found := _LISTENING.search(stated):
                 break
             if has_ended or trio.current_time() > deadline_s:
                 what = f"p2pledger {' '.join(words[:2])} did not start"
-                raise P2PLedgerError(what, why=said.strip()[-500:], code="run_failed")
+                raise P2PLedgerError(what, why=stated.strip()[-500:], code="run_failed")
             await trio.sleep(0.05)
         yield process.pid, int(found[1])
     finally:

@@ -44,15 +44,15 @@ class _Trader:
         [request] = SignedTransaction.decode(order.data).transaction.operations
         if isinstance(request, CancelTradingOrder):
             fields = self._entered.pop(request.order) | {_ORIG_CL_ORD_ID: _reference(request.order)}
-            return partial(self._ask, "F", _reference(order.id), fields)
+            return partial(self._query, "F", _reference(order.id), fields)
         assert isinstance(request, EnterTradingOrder), "the plan admits only the workload orders"
         side = "1" if request.side is Side.BUY else "2"
         fields = {_ACCOUNT: self._parties[request.by], _SYMBOL: self._books[request.book], _SIDE: side}
         self._entered[request.id] = fields
         terms = {_ORDER_QTY: str(request.quantity), _ORD_TYPE: _LIMIT, _PRICE: price_text(request.price)}
-        return partial(self._ask, "D", _reference(request.id), fields | terms)
+        return partial(self._query, "D", _reference(request.id), fields | terms)
 
-    async def _ask(self, kind: str, reference: str, fields: Mapping[int, str]) -> tuple[int, int]:
+    async def _query(self, kind: str, reference: str, fields: Mapping[int, str]) -> tuple[int, int]:
         answered = self._open[reference] = trio.Event()
         self._client.send(Message(kind, {_CL_ORD_ID: reference, **fields, _TRANSACT_TIME: datetime.now(UTC)}))
         await answered.wait()

@@ -18,7 +18,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, Side
 from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 
 _TASKS: Final = 256
 

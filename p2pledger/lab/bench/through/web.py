@@ -26,7 +26,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from p2pledger.services.web.tokens import Token
 
 _CONNECTIONS: Final = 256

@@ -47,7 +47,7 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
     if settings.origin:
         note += f"; started from {settings.origin}"
         if progress is not None:
-            progress.say(f"starting from {settings.origin}")
+            progress.echo(f"starting from {settings.origin}")
     if warning := busy_warning():
         note += f"; {warning}"
 
@@ -64,7 +64,7 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
         watcher.report_run()
 
     if progress is not None:
-        progress.say(f"measuring {baseline_of(settings)}: {schedule.defaults}")
+        progress.echo(f"measuring {baseline_of(settings)}: {schedule.defaults}")
     try:
         schedule.run(measure, measured)
         results.finish(results.rows, summary_of(settings, schedule, machine))
@@ -81,7 +81,7 @@ class _Watcher:
     schedule: Schedule
     settings: Settings
 
-    def say(self, sentence: str) -> None:
+    def echo(self, sentence: str) -> None:
         self.show(0, 0, 0)
 
     def show(self, elapsed_s: float, expected_s: float, done: int) -> None:
@@ -93,4 +93,4 @@ class _Watcher:
             sample, percentile = self.schedule.samples[-1], self.settings.percentile
             result = sample.failure or f"p{percentile:g} {sample.latencies.text(percentile / 100)} ms"
             clock = f"{self.schedule.spent_s:.0f}/{self.settings.budget_s:g} s"
-            self.progress.say(f"{clock} {sample.phase}: {sample.point} at {sample.rate:g}/s: {result}")
+            self.progress.echo(f"{clock} {sample.phase}: {sample.point} at {sample.rate:g}/s: {result}")

@@ -45,9 +45,9 @@ class _Confirmed:
 
     def values(self) -> dict[str, Any]:
         ends = {"latency_ms": self.latency_ms, "best_run_ms": min(self.runs_ms), "worst_run_ms": max(self.runs_ms)}
-        told = {name: round(ms, 1) if ms < self._limit_ms else f"> {ms:g}" for name, ms in ends.items()}
+        values = {name: round(ms, 1) if ms < self._limit_ms else f"> {ms:g}" for name, ms in ends.items()}
         load = {"committed_per_s": round(median(self.rates), 1), "failed_share": round(self.failed_share, 4)}
-        return {**told, **load, "runs": len(self.runs_ms), "sustained": self.is_sustained}
+        return {**values, **load, "runs": len(self.runs_ms), "sustained": self.is_sustained}
 
     def __str__(self) -> str:
         spread = " (runs from {best_run_ms} to {worst_run_ms})" * (min(self.runs_ms) < max(self.runs_ms))

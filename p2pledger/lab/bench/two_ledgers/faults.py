@@ -41,7 +41,7 @@ VALIDATORS: Final = 5
 _EPOCH_BLOCKS: Final = 16
 _ROUND_TRADES: Final = 40
 _MIN_ROUNDS: Final = 6
-_PATIENCE_S: Final = 180.0
+_TIMEOUT_S: Final = 180.0
 _PLANS: Final = {
     "honest": (EARMARK, EARMARK),
     "unfunded": (EARMARK, EARMARK),
@@ -76,7 +76,7 @@ async def run_faults(
     *,
     seed: int,
     processes: bool = True,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
     overrides: Mapping[str, int] | None = None,
     network: Path | None = None,
     keep: Callable[[str], None] = lambda text: None,
@@ -86,7 +86,7 @@ async def run_faults(
     ``processes`` is passed to ``Cluster``; relayers and parties always have their own processes. ``keep`` gets a
     summary of the faults so far, even if the run is interrupted.
     """
-    tell(f"starting two networks of {VALIDATORS} validators, two relayers and two parties")
+    report(f"starting two networks of {VALIDATORS} validators, two relayers and two parties")
     # The final check reads each trade's record a day later, so none may retire.
     overrides = {**(overrides or {}), **dict.fromkeys(RETENTION_PARAMETERS, 0), "epoch_blocks": _EPOCH_BLOCKS}
     opening = linked_clusters(
@@ -97,17 +97,17 @@ async def run_faults(
         for worker in workers:
             await worker.start()
             stack.push_async_callback(worker.kill)
-        campaign = _Campaign(pair, workers, Random(seed), tell)
+        campaign = _Campaign(pair, workers, Random(seed), report)
         stack.callback(lambda: keep(campaign.summary()))
         return await campaign.run(trades)
 
 
 class _Campaign:
     def __init__(
-        self, pair: LinkedClusters, workers: list[Worker], random: Random, tell: Callable[[str], None]
+        self, pair: LinkedClusters, workers: list[Worker], random: Random, report: Callable[[str], None]
     ) -> None:
         self._pair, self._linked, self._workers = pair, pair.ledgers, workers
-        self._random, self._tell = random, tell
+        self._random, self._report = random, report
         self._orders: list[tuple[str, Order]] = []
         self._kills: Counter[str] = Counter()
         self._findings: list[str] = []
@@ -162,20 +162,20 @@ class _Campaign:
             cluster = self._pair.clusters[on]
             # Clients begin at the first nodes. The last one is voted out.
             name = self._random.choice(cluster.nodes[:3])
-            self._tell(f"{len(self._orders):>6} trades: killing validator {name} of {on}")
+            self._report(f"{len(self._orders):>6} trades: killing validator {name} of {on}")
             await cluster.kill(name)
             await trio.sleep(self._random.uniform(0, 1))
             await cluster.restart(name)
             return
         worker = self._random.choice([each for each in self._workers if (each.role == RELAY) == (kind == "relayer")])
-        self._tell(f"{len(self._orders):>6} trades: killing a {kind}")
+        self._report(f"{len(self._orders):>6} trades: killing a {kind}")
         self._require_alive()
         await worker.kill()
         await worker.start()
 
     async def _unseat(self) -> None:
         ledger, nodes = self._linked[SECURITIES], self._pair.clusters[SECURITIES].nodes
-        self._tell(f"{len(self._orders):>6} trades: {SECURITIES} votes validator {nodes[-1]} out")
+        self._report(f"{len(self._orders):>6} trades: {SECURITIES} votes validator {nodes[-1]} out")
         options = (Option("yes", (UnseatValidator(nodes[-1]).encode(),)),)
         proposal = Propose(genesis_account_id(nodes[0]), bytes(16), "One validator less", options)
         for operation in (proposal, *(CastVote(genesis_account_id(name), proposal.id, (1,)) for name in nodes[:-1])):
@@ -185,7 +185,7 @@ class _Campaign:
         securities, cash = self._pair.clusters[SECURITIES], self._pair.clusters[CASH]
         await self._order(count // 2)
         await trio.sleep(self._random.uniform(0, 0.1))
-        self._tell(f"{len(self._orders):>6} trades: {CASH} halts for a day")
+        self._report(f"{len(self._orders):>6} trades: {CASH} halts for a day")
         for name in cash.nodes[:2]:
             await cash.kill(name)
         await self._order(count - count // 2, "honest")
@@ -244,19 +244,19 @@ class _Campaign:
                 why = worker.last_line()
                 raise TimedOut(f"the process {worker.role} ended unexpectedly", why=why, code="worker_failed")
 
-    async def _asked(self, ask: Callable[[], Awaitable[_T]]) -> _T:
+    async def _asked(self, query: Callable[[], Awaitable[_T]]) -> _T:
         while True:
             try:
-                return await ask()
+                return await query()
             except (ConnectionLost, StaleAnswer):
                 for ledger in self._linked.ledgers.values():
                     await ledger.client.reconnect()
 
     async def _until(self, what: str, holds: Callable[[], Awaitable[bool]]) -> None:
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_TIMEOUT_S):
             while not await self._asked(holds):
                 self._require_alive()
                 await trio.sleep(0.2)
             return
         why = self._workers[0].last_line()
-        raise TimedOut(f"timed out after {_PATIENCE_S:g} s of waiting until {what}", why=why)
+        raise TimedOut(f"timed out after {_TIMEOUT_S:g} s of waiting until {what}", why=why)

@@ -26,7 +26,7 @@ from p2pledger.lab.bench.two_ledgers.sales import BOND, BROKERS, MONEY, balances
 from p2pledger.lab.bench.two_ledgers.worker import RELAY, Worker
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.market.cross_ledger import CrossTerms
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.relay.clusters import CASH, SECURITIES, LinkedClusters, linked_clusters
 from p2pledger.services.relay.views import hash_of, links_of, trade_on
 
@@ -64,13 +64,13 @@ async def measure(
     *,
     validators: int,
     seed: int,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
     overrides: Mapping[str, int] | None = None,
     network: Path | None = None,
     keep: Callable[[Phase], None] = lambda phase: None,
 ) -> list[Phase]:
     """Run a light load and then the given one, each for ``seconds``."""
-    tell(f"starting two networks of {validators} validators")
+    report(f"starting two networks of {validators} validators")
     overrides = {"replay_window": 10_000 + round(250 * seconds), **(overrides or {})}
     async with linked_clusters(
         seed=seed, relay=False, validators=validators, overrides=overrides, network=network
@@ -79,7 +79,7 @@ async def measure(
         await relayer.start()
         try:
             for rate in sorted({min(_LIGHT_RATE, rate_per_s), rate_per_s}):
-                tell(f"{rate:g} trades a second")
+                report(f"{rate:g} trades a second")
                 phases.append(await _Run(pair, relayer, random).run(rate, seconds))
                 keep(phases[-1])
         finally:
@@ -105,7 +105,7 @@ class _Run:
         watched = sorted({*range(0, count, max(1, round(rate_per_s / _LIGHT_RATE))), count - 1})
         self._earmarked = {on: {trade: trio.Event() for trade in ids} for on in self._clients}
         cpu_before, began_s = self._cpu_s(), trio.current_time()
-        with trio.move_on_after(seconds + _DRAIN_S) as patience:
+        with trio.move_on_after(seconds + _DRAIN_S) as timeout:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._trade_locally, local, began_s, nursery)
                 for on in self._clients:
@@ -116,7 +116,7 @@ class _Run:
                     submitted_s += [due_s] * (last - first)
                     for on in self._clients:
                         nursery.start_soon(self._submit, on, ids[first:last], signed[on][first:last])
-        if patience.cancelled_caught:
+        if timeout.cancelled_caught:
             raise TimedOut(f"the trades were not finished {_DRAIN_S:g} s after the last one")
         cpu_ms = [1_000 * (after - before) / count for before, after in zip(cpu_before, self._cpu_s(), strict=True)]
         ends_s = {number: max(each[ids[number]] for each in self._finished_s.values()) for number in watched}

@@ -25,7 +25,7 @@ from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.engine.server.hosting.children import end_child, end_with_parent, module_command, open_child
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.market.cross_ledger import CrossTerms
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.relay.linked import LinkedLedgers, connect_linked
 from p2pledger.services.relay.views import hash_of, votes_on
 

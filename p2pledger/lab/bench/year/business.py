@@ -36,7 +36,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, NO_OFFSET
 from p2pledger.primitives.text.rates import read_rate
 
@@ -99,7 +99,7 @@ Orders = dict[tuple[str, ...], list[Operation]]
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class InstructedTrade:
     """A trade that both sides instruct. ``sale`` is the seller's instruction."""
 
     seller: str
@@ -149,8 +149,8 @@ class Business:
         self.gross_due = Counter[int]()
         self.all_due = Counter[int]()
         """The number of trades that settle on each day, gross or netted."""
-        self.first_trade: Trade | None = None
-        self.last_trade: Trade | None = None
+        self.first_trade: InstructedTrade | None = None
+        self.last_trade: InstructedTrade | None = None
         self.last_repo = b""
         self.keys = dict(consortium.member_keys)
         self.last_signed: dict[tuple[str, ...], Transaction] = {}
@@ -290,26 +290,26 @@ class Business:
                 seller, asset, lag = _SHORT_SELLERS[day % 2], _SHARES[security % len(_SHARES)], 0
             elif is_netted:
                 lag = 1
-            giver, taker, cash = _ACCOUNTS[seller], _ACCOUNTS[buyer], units * _price(day, asset)
+            deliverer, receiver, cash = _ACCOUNTS[seller], _ACCOUNTS[buyer], units * _price(day, asset)
             settled = day + lag + fails
-            books.transfer(settled, giver, taker, asset, units)
-            books.transfer(settled, taker, giver, MONEY, cash)
+            books.transfer(settled, deliverer, receiver, asset, units)
+            books.transfer(settled, receiver, deliverer, MONEY, cash)
             self.all_due[settled] += 1
             self.gross_due[settled] += not is_netted
             if fails:
                 self._undelivered[asset] += units
-                books.transfer(day, giver, taker, MONEY, (2 * cash + _PENALTY_DIVISOR) // (2 * _PENALTY_DIVISOR))
+                books.transfer(day, deliverer, receiver, MONEY, (2 * cash + _PENALTY_DIVISOR) // (2 * _PENALTY_DIVISOR))
 
-            legs = (Leg(giver, taker, asset, units), Leg(taker, giver, MONEY, cash))
+            legs = (Leg(deliverer, receiver, asset, units), Leg(receiver, deliverer, MONEY, cash))
             terms = (f"T{day}-{number}", today, dates[day + lag], NETTED if is_netted else GROSS, 0, 2, legs)
             salt = self.salt()
             if is_netted:
                 orders[VENUE,].append(Instruct(_ACCOUNTS[VENUE], salt, Origin.VENUE, b"", *terms))
                 continue
-            orders[seller,].append(sale := Instruct(giver, salt, Origin.PARTY, taker, *terms))
-            orders[buyer,].append(purchase := Instruct(taker, salt, Origin.PARTY, giver, *terms))
+            orders[seller,].append(sale := Instruct(deliverer, salt, Origin.PARTY, receiver, *terms))
+            orders[buyer,].append(purchase := Instruct(receiver, salt, Origin.PARTY, deliverer, *terms))
             if number == 0:
-                self.last_trade = Trade(seller, buyer, sale, purchase)
+                self.last_trade = InstructedTrade(seller, buyer, sale, purchase)
                 self.first_trade = self.first_trade or self.last_trade
         return orders
 

@@ -20,7 +20,7 @@ from p2pledger.client.api.reading.index import connect_index
 from p2pledger.engine.directory.config import load_config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.progress import Progress
-from p2pledger.lab.bench.year.business import Business, Trade
+from p2pledger.lab.bench.year.business import Business, InstructedTrade
 from p2pledger.lab.bench.year.nodes import join, running
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.index.past import Past
@@ -57,7 +57,7 @@ async def check_first_trade(
     assert trade is not None
 
     async def run(what: str, check: Callable[[], Awaitable[str]], *, twice: bool = False) -> None:
-        progress.say(f"checking: {what}")
+        progress.echo(f"checking: {what}")
         fault, first_s = await _timed(check)
         again_s = None
         if twice and not fault and first_s < _REPEATED_S:
@@ -97,7 +97,7 @@ async def _timed(check: Callable[[], Awaitable[str]]) -> tuple[str, float]:
 class _FirstTrade:
     """The checks of the first trade. Each returns a fault, or an empty string."""
 
-    trade: Trade
+    trade: InstructedTrade
     client: Client
     directory: Path
 
@@ -133,7 +133,7 @@ class _FirstTrade:
     async def trail(self) -> str:
         with closing(Past.beside(self.directory)) as past:
             read = reading_at(past, past.index.height, past.reader())
-            return self._judge(trail(past, read, find_subject(read, self.trade.sale.id.hex(), "instruction", past)))
+            return self._validate(trail(past, read, find_subject(read, self.trade.sale.id.hex(), "instruction", past)))
 
     async def trail_proof(self) -> str:
         with closing(Past.beside(self.directory)) as past, io.BytesIO() as file:
@@ -142,7 +142,7 @@ class _FirstTrade:
             read, after = proved_period(past, read, subject, 0)
             write_records(file, records_of(past, read, subject, after))
             check_trail(file, past.genesis.hash)
-            return self._judge(proved_steps(file))
+            return self._validate(proved_steps(file))
 
     async def record_proof(self) -> str:
         sale = self.trade.sale
@@ -154,7 +154,7 @@ class _FirstTrade:
         is_right = row.settlement is Settlement.SETTLED and row.final.time_ms // DAY_MS == sale.settle_day
         return "" if is_right else "it does not show the settlement on day 1"
 
-    def _judge(self, steps: Iterable[Step]) -> str:
+    def _validate(self, steps: Iterable[Step]) -> str:
         """Return a fault unless the audit trail shows that the trade settled, and on which day."""
         days = {
             step.time_ms // DAY_MS

@@ -35,7 +35,7 @@ from p2pledger.lab.bench.year.services import FeatureWorkload
 from p2pledger.lab.bench.year.summary import rows_of, summary_of
 from p2pledger.lab.bench.year.timing import Timed
 from p2pledger.lab.bench.year.validator import Validator
-from p2pledger.lab.bench.year.views import Question
+from p2pledger.lab.bench.year.views import ViewInputs
 from p2pledger.lab.bench.year.worker import Worker, memory_bytes
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value, encode
@@ -91,7 +91,7 @@ class _Year:
             stack.callback(shutil.rmtree, self._copy_of(day), ignore_errors=True)
         self.business = Business(plan, consortium)
         self._services = FeatureWorkload(self.business, consortium.genesis)
-        self._questions: dict[int, Question] = {}
+        self._questions: dict[int, ViewInputs] = {}
         self._validator = stack.enter_context(closing(Worker(Validator, self.directory)))
         for step, orders in enumerate(chain(self.business.opening(), self._services.opening())):
             height = self._validator.call(Validator.advance, self.business.time_ms(1, 1 + step / 2))
@@ -111,7 +111,7 @@ class _Year:
         elapsed_s = time.monotonic() - self._began_s
         left_s = elapsed_s / (day - 1) * (plan.days - day + 1) if day > 1 else 0
         left = f", about {left_s / 60:,.0f} min left" if left_s >= 60 else ""
-        self._progress.say(f"day {day} of {plan.days}{left}")
+        self._progress.echo(f"day {day} of {plan.days}{left}")
         self._progress.show(day - 1, plan.days, (day - 1) * plan.trades)
         validator.call(Validator.take_work)  # Measuring the day before is not this day's work.
         began_s, instructions = time.process_time(), 0
@@ -171,7 +171,7 @@ class _Year:
             )
 
     def _measure(self, day: int, height: int) -> dict[str, Any]:
-        self._progress.say(f"day {day} of {self._plan.days}: snapshot, views, reports and restart")
+        self._progress.echo(f"day {day} of {self._plan.days}: snapshot, views, reports and restart")
         began_s = time.monotonic()
         snapshot_bytes = self._validator.call(Validator.write_snapshot)
         snapshot_s = time.monotonic() - began_s
@@ -194,7 +194,7 @@ class _Year:
             "reports": {name: asdict(timed) for name, [timed] in reports.items()},
         }
 
-    def _question(self, day: int, height: int) -> Question:
+    def _question(self, day: int, height: int) -> ViewInputs:
         """Return the arguments for querying the views: a broker, a trade and a repo of the day, and a block height."""
         trade = self.business.last_trade
         assert trade is not None
@@ -224,7 +224,7 @@ class _Year:
             "limit": _PAGE,
             "removed": 0,  # This switch travels as a number.
         }
-        return Question(self._consortium.keypair(trade.seller).public_key, values, dict(self._services.questions))
+        return ViewInputs(self._consortium.keypair(trade.seller).public_key, values, dict(self._services.questions))
 
     def _time_reports(self, directories: Mapping[int, Path]) -> dict[str, list[Timed]]:
         if self._indexer is None:
@@ -237,7 +237,7 @@ class _Year:
         earlier, last = self._plan.compared_day, self._plan.days
         if not earlier:
             return {}
-        self._progress.say(f"comparing day {last} with day {earlier}")
+        self._progress.echo(f"comparing day {last} with day {earlier}")
         copy = self._copy_of(earlier)
         restarts = trio.run(time_restarts, [copy, self._copy_of(last)], self._plan.runs)
         views = self._validator.call(Validator.time_views, self._questions[last], (copy, self._questions[earlier]))

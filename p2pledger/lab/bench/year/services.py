@@ -22,7 +22,7 @@ from p2pledger.client.programs.compiler import CompiledProgram, template
 from p2pledger.client.programs.interface import encode_values
 from p2pledger.lab.bench.year.business import GROSS, Business, Orders
 from p2pledger.lab.bench.year.foreign import FOREIGN, LINK, foreign_vote
-from p2pledger.lab.bench.year.views import Question
+from p2pledger.lab.bench.year.views import ViewInputs
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Define, Issue, Redeem
@@ -49,7 +49,7 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
@@ -97,7 +97,7 @@ class FeatureWorkload:
         code, abi = _creation_code(self._jar, _CASH), sha256(self._jar.abi).digest()
         self._jar_deployment = DeployProgram(_DEALER, self._salt(), "Tip jar", code, abi=abi)
         self._vote = self._cross_trade = b""
-        self.questions: dict[str, Question] = {}
+        self.questions: dict[str, ViewInputs] = {}
         """The arguments for each view, by its name."""
 
     def opening(self) -> Iterator[Orders]:
@@ -144,9 +144,9 @@ class FeatureWorkload:
         for hour, signers, operations in merge(*(each(day) for each in features), key=itemgetter(0)):
             yield self._business.time_ms(day, hour), {tuple(signers.split()): operations}
 
-    def _ask(self, reader: str, views: str, **values: Value) -> None:
-        question = Question(self._business.keys[reader].public_key, values)
-        self.questions |= dict.fromkeys(views.split(), question)
+    def _query(self, reader: str, views: str, **values: Value) -> None:
+        inputs = ViewInputs(self._business.keys[reader].public_key, values)
+        self.questions |= dict.fromkeys(views.split(), inputs)
 
     def _book_sale(self, day: int, seller: bytes, buyer: bytes, asset: bytes, units: int) -> None:
         self._books.transfer(day, seller, buyer, asset, units)
@@ -164,7 +164,7 @@ class FeatureWorkload:
         yield 10, "investor dealer", [order(_INVESTOR, Side.BUY, 20), trading.CancelTradingOrder(_DEALER, ask.id), bid]
         self._book_sale(day, _DEALER, _INVESTOR, _LISTED, 50)
         self._books.pledge(day, day + 1, _INVESTOR, _CASH, 5 * _CENTS)
-        self._ask(
+        self._query(
             "investor",
             "book_terms book book_status trading_order trading_orders",
             book=_BOOK.id,
@@ -172,7 +172,9 @@ class FeatureWorkload:
             party=_INVESTOR,
             levels=10,
         )
-        self._ask("exchange", "book_orders traders venue_standing", book=_BOOK.id, venue=_EXCHANGE, accounts=(_DEALER,))
+        self._query(
+            "exchange", "book_orders traders venue_standing", book=_BOOK.id, venue=_EXCHANGE, accounts=(_DEALER,)
+        )
 
     def _board(self, day: int) -> _Steps:
         """Generate an indication of interest, and a request whose quote is half accepted.
@@ -186,7 +188,7 @@ class FeatureWorkload:
         yield 10, "investor dealer", [indication, request, quote, board.AcceptQuote(_INVESTOR, quote.id, _UNLISTED, 20)]
         self._book_sale(day, _DEALER, _INVESTOR, _UNLISTED, 20)
         self._books.pledge(day, day + 1, _DEALER, _UNLISTED, 20)
-        self._ask("investor", "board negotiations", security=_UNLISTED, party=_INVESTOR)
+        self._query("investor", "board negotiations", security=_UNLISTED, party=_INVESTOR)
 
     def _offering(self, day: int) -> _Steps:
         """Generate an offering in which two investors each ask for the whole amount, and get half."""
@@ -199,7 +201,7 @@ class FeatureWorkload:
         yield 10, "company CSDC investor dealer", [made, *bids]
         for bid in bids:
             self._book_sale(day, _COMPANY, bid.investor, _OFFERED, 50)
-        self._ask("company", "offerings offering subscriptions", security=_OFFERED, offering=made.id)
+        self._query("company", "offerings offering subscriptions", security=_OFFERED, offering=made.id)
 
     def _campaign(self, day: int) -> _Steps:
         """Generate a crowdfunding campaign whose investor releases the money of its only milestone."""
@@ -216,7 +218,7 @@ class FeatureWorkload:
             [report, offerings.VoteInCampaign(_INVESTOR, made.id, offerings.Verdict.RELEASE, report.report)],
         )
         self._book_sale(day, _COMPANY, _INVESTOR, _FUNDED, 10)
-        self._ask("investor", "campaign", campaign=made.id)
+        self._query("investor", "campaign", campaign=made.id)
 
     def _options(self, day: int) -> _Steps:
         """Generate a grant of 100 options, of which 60 are exercised and the rest expire. Cancel yesterday's shares."""
@@ -229,7 +231,7 @@ class FeatureWorkload:
         if day > 1:
             yield 14, "investor company CSDC", [Redeem(_COMMON, _INVESTOR, 60)]
             self._books.issue(_INVESTOR, _COMMON, -60, day)
-        self._ask(
+        self._query(
             "company",
             "cap_table cap_table_journal cap_table_records option_grants grant_vesting",
             company=_COMPANY,
@@ -237,12 +239,14 @@ class FeatureWorkload:
             day=today,
             first=5 * day - 4,
         )
-        self._ask(
+        self._query(
             "company", "amended_terms", is_change=False, code=cap_table.SetShareClass.code, key=encode((_COMMON,))
         )
-        self._ask("company", "expected_terms", operation=encode(cap_table.ExerciseOptions(_COMMON, label, 1).values()))
-        self._ask("company", "open_actions", asset=_COMMON, action=b"")
-        self._ask("company", "share_certificate", company=_COMPANY, label=f"C-{day}")
+        self._query(
+            "company", "expected_terms", operation=encode(cap_table.ExerciseOptions(_COMMON, label, 1).values())
+        )
+        self._query("company", "open_actions", asset=_COMMON, action=b"")
+        self._query("company", "share_certificate", company=_COMPANY, label=f"C-{day}")
 
     def _restricted_sale(self, day: int) -> _Steps:
         """Generate one approved sale of restricted shares, and one whose offer expires the next morning."""
@@ -253,14 +257,14 @@ class FeatureWorkload:
         yield 14, "dealer", [unanswered]
         self._books.pledge(day, day + 1, _DEALER, _RESTRICTED, 10)
         self._book_sale(day, _DEALER, _INVESTOR, _RESTRICTED, 10)
-        self._ask("investor", "restrictions sale sales", asset=_RESTRICTED, sale=sale.id, party=_INVESTOR)
+        self._query("investor", "restrictions sale sales", asset=_RESTRICTED, sale=sale.id, party=_INVESTOR)
 
     def _channel(self, day: int) -> _Steps:
         """Generate a channel that lasts one day and has one entry."""
         yield 10, "dealer", [channels.OpenChannel(_DEALER, "journal", (_INVESTOR,))]
         yield 11, "investor", [channels.AppendEntry(_INVESTOR, _DEALER, "journal", self._salt())]
         yield 12, "dealer", [channels.CloseChannel(_DEALER, "journal")]
-        self._ask("dealer", "channels", owner=_DEALER)
+        self._query("dealer", "channels", owner=_DEALER)
 
     def _ballot(self, day: int) -> _Steps:
         """Generate a holders' vote: the holders at the end of one day vote on the next day, one of them by proxy."""
@@ -272,8 +276,8 @@ class FeatureWorkload:
                 ballots.CastBallot(_DEALER, vote, _UNLISTED, made.choices[:1], holder=each) for each in (b"", _INVESTOR)
             ]
             yield 10, "investor dealer", [ballots.AppointProxy(_INVESTOR, vote, _DEALER), *cast]
-            self._ask("company", "vote votes ballots", vote=vote, asset=_UNLISTED)
-            self._ask("investor", "voting_rights", vote=vote, party=_INVESTOR)
+            self._query("company", "vote votes ballots", vote=vote, asset=_UNLISTED)
+            self._query("investor", "voting_rights", vote=vote, party=_INVESTOR)
         self._vote = made.id
 
     def _split(self, day: int) -> _Steps:
@@ -287,7 +291,7 @@ class FeatureWorkload:
             terms = ReorganisationKind.SPLIT, _LISTED, today, (Outturn(_LISTED, new * PRICE_SCALE, old),)
             operations.append(made := AnnounceReorganisation(_COMPANY, self._salt(), *terms))
             self._books.split(day, _LISTED, new, old)
-            self._ask("investor", "reorganisation outturns", action=made.id, party=_INVESTOR)
+            self._query("investor", "reorganisation outturns", action=made.id, party=_INVESTOR)
         yield 14, "CSDC company" if operations[1:] else "CSDC", operations
 
     def _programs(self, day: int) -> _Steps:
@@ -304,7 +308,7 @@ class FeatureWorkload:
             self._books.transfer(day, _INVESTOR, program, _CASH, _CENTS)
         self._books.transfer(day + 1, escrow.id, _INVESTOR, _CASH, _CENTS)
         sent, held = self._business.last_signed["investor",], self._escrow.interface.function("held", 0).selector
-        self._ask(
+        self._query(
             "investor",
             "program programs program_storage program_read",
             program=escrow.id,
@@ -312,9 +316,9 @@ class FeatureWorkload:
             caller=_INVESTOR,
             data=held,
         )
-        self._ask("investor", "program_file", program=jar, file="abi")
-        self._ask("investor", "program_receipt", valid_until=sent.valid_until, transaction=sent.id)
-        self._ask("investor", "program_simulation program_trace", operation=encode(call.values()))
+        self._query("investor", "program_file", program=jar, file="abi")
+        self._query("investor", "program_receipt", valid_until=sent.valid_until, transaction=sent.id)
+        self._query("investor", "program_simulation program_trace", operation=encode(call.values()))
 
     def _confidential(self, day: int) -> _Steps:
         """Move units into the confidential pool, transfer some inside it, and withdraw yesterday's notes."""
@@ -341,7 +345,7 @@ class FeatureWorkload:
         leg = prove_leg(named(signers, entered), paid, self._pool_keys)
         yield 14, (signers := "CSDC note-0 note-1"), [confidential.TransferNotes(_POOLED, leg)]
         self._notes = named(signers, paid)
-        self._ask("CSDC", "pool pools notes note", asset=_POOLED, note=next(iter(self._notes)))
+        self._query("CSDC", "pool pools notes note", asset=_POOLED, note=next(iter(self._notes)))
 
     def _link(self, day: int) -> _Steps:
         """Generate a delivery against a payment on the linked ledger, whose vote arrives the next day."""
@@ -358,7 +362,7 @@ class FeatureWorkload:
         self._books.pledge(day, day + 1, _DEALER, _UNLISTED, 10)
         self._books.transfer(day + 1, _DEALER, _INVESTOR, _UNLISTED, 10)
         views = "ledger_links awaited_votes trade_votes cross_trade cross_trades"
-        self._ask("dealer", views, ledger=FOREIGN, trade=earmark.id, trades=(earmark.id,), party=_DEALER)
+        self._query("dealer", views, ledger=FOREIGN, trade=earmark.id, trades=(earmark.id,), party=_DEALER)
 
     def _rscoin(self, day: int) -> _Steps:
         """Generate an RSCoin period with four of eight mintettes.
@@ -380,8 +384,8 @@ class FeatureWorkload:
         reserved = 1 if entries else 100
         self._books.transfer(day, _BANK, _CENTRAL_BANK, _BASE_MONEY, reserved)
         self._books.pledge(day, 0, _CENTRAL_BANK, _BASE_MONEY, reserved)
-        self._ask("PBOC", "rscoin rscoin_monies rscoin_entries", asset=_BASE_MONEY, first=entries)
-        self._ask(BANK, "rscoin_redemption", asset=_BASE_MONEY, account=_BANK, amount=1)
+        self._query("PBOC", "rscoin rscoin_monies rscoin_entries", asset=_BASE_MONEY, first=entries)
+        self._query(BANK, "rscoin_redemption", asset=_BASE_MONEY, account=_BANK, amount=1)
 
     def _orders(self, day: int) -> _Steps:
         """Generate an overnight freeze with an appeal, and a market-wide stop of six minutes in the evening."""
@@ -390,4 +394,4 @@ class FeatureWorkload:
         freeze = Order(_REGULATOR, _COURT, self._salt(), *terms)
         yield 14, "regulator court dealer", [freeze, Appeal(freeze.id, _DEALER, _SECRET)]
         yield 20, "regulator court", [StopMarket(*regulators, self._salt(), self._business.time_ms(day, 20.1))]
-        self._ask("regulator", "orders order_records party_orders", party=_DEALER)
+        self._query("regulator", "orders order_records party_orders", party=_DEALER)

@@ -35,7 +35,7 @@ from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.bench.year.books import Position
 from p2pledger.lab.bench.year.timing import Timed
-from p2pledger.lab.bench.year.views import Question, time_views
+from p2pledger.lab.bench.year.views import ViewInputs, time_views
 from p2pledger.lab.bench.year.worker import memory_bytes
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.market.rule import BlockContext
@@ -88,7 +88,7 @@ class Validator:
         self._records: list[Record] = []
         self._submitted: Sequence[bytes] = ()
         self._work, self._asked_s = Work(), time.process_time()
-        self._obey(self._node.start(self._now_ms))
+        self._execute_request(self._node.start(self._now_ms))
 
     def close(self) -> None:
         self._store.close()
@@ -104,7 +104,7 @@ class Validator:
         """Submit transactions, and return when all are final."""
         node, self._submitted = self._node, transactions
         wanted, deadline_ms = node.transactions_final + len(transactions), self._now_ms + _FINAL_WITHIN_MS
-        self._obey(node.submit(1, 1, tuple(transactions), self._now_ms))
+        self._execute_request(node.submit(1, 1, tuple(transactions), self._now_ms))
         while node.transactions_final < wanted:
             if (timer_ms := node.next_timer_ms) is None or timer_ms > deadline_ms:
                 raise _failed("transactions did not become final")
@@ -120,9 +120,9 @@ class Validator:
 
     def _tick(self, time_ms: int) -> None:
         self._now_ms = max(self._now_ms + 1, time_ms)
-        self._obey(self._node.tick(self._now_ms))
+        self._execute_request(self._node.tick(self._now_ms))
 
-    def _obey(self, effects: Iterable[NodeEffect]) -> None:
+    def _execute_request(self, effects: Iterable[NodeEffect]) -> None:
         queue = deque(effects)
         while queue or (queue := deque(self._node.make_progress(self._now_ms))):
             match queue.popleft():
@@ -199,15 +199,15 @@ class Validator:
         block, version = self._node.final_block, self._node.final_version
         return self._snapshots.write(block.height, block.id, version.root(), export_chunks(version)).stat().st_size
 
-    def time_views(self, question: Question, earlier: tuple[Path, Question] | None = None) -> dict[str, list[Timed]]:
+    def time_views(self, inputs: ViewInputs, earlier: tuple[Path, ViewInputs] | None = None) -> dict[str, list[Timed]]:
         """Time the views on the final state.
 
         With ``earlier``, time them first on that directory's newest snapshot, in alternating runs.
         """
-        states = [(self._node.final_version, self._node.final_block, question)]
+        states = [(self._node.final_version, self._node.final_block, inputs)]
         if earlier is not None:
             states.insert(0, (*self._state_in(earlier[0]), earlier[1]))
-        return time_views([(version, self._place(block), asked) for version, block, asked in states])
+        return time_views([(version, self._place(block), requested) for version, block, requested in states])
 
     def _state_in(self, directory: Path) -> tuple[core.Version, Block]:
         snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=self._spec.network_id)

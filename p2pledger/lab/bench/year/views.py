@@ -16,16 +16,16 @@ from p2pledger.primitives.codec import Value
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class ViewInputs:
     """The inputs with which to call the views: the reader's key, and the argument ``values`` by name.
 
     A missing argument gets the least value of its type. A name of the form ``view.argument`` applies to that view
-    alone. ``others`` maps a view's name to a separate ``Question`` to use for that view.
+    alone. ``others`` maps a view's name to a separate ``ViewInputs`` to use for that view.
     """
 
     reader: bytes
     values: Mapping[str, Value]
-    others: Mapping[str, Question] = field(default_factory=dict)
+    others: Mapping[str, ViewInputs] = field(default_factory=dict)
 
     def arguments(self, name: str) -> tuple[Value, ...]:
         given = self.values
@@ -56,24 +56,24 @@ class _Counted:
         return page
 
 
-def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dict[str, list[Timed]]:
+def time_views(states: Sequence[tuple[Readable, BlockContext, ViewInputs]]) -> dict[str, list[Timed]]:
     """Time each view on each of ``states``. Return the timings by view name."""
     found: dict[str, list[Timed]] = {}
     for name in ARGUMENTS:
-        times_ms = best_ms([partial(_ask, name, *each) for each in states])
+        times_ms = best_ms([partial(_query, name, *each) for each in states])
         found[name] = []
-        for (state, place, question), cpu_ms in zip(states, times_ms, strict=True):
+        for (state, place, inputs), cpu_ms in zip(states, times_ms, strict=True):
             counted = _Counted(state)
-            answer = _ask(name, counted, place, question)
+            answer = _query(name, counted, place, inputs)
             refusal, size = (answer, 0) if isinstance(answer, str) else ("", len(answer))
             found[name].append(Timed(cpu_ms, counted.rows, refusal, size))
     return found
 
 
-def _ask(name: str, state: Readable, block: BlockContext, question: Question) -> bytes | str:
+def _query(name: str, state: Readable, block: BlockContext, inputs: ViewInputs) -> bytes | str:
     """Return the response, or the code of the refusal."""
-    question = question.others.get(name, question)
+    inputs = inputs.others.get(name, inputs)
     try:
-        return view(state, block, question.reader, name, question.arguments(name))
+        return view(state, block, inputs.reader, name, inputs.arguments(name))
     except NoView as refusal:
         return refusal.code

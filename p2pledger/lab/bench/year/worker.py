@@ -31,7 +31,7 @@ class Worker(Generic[_Object]):
         self._process = start_child(module_command(__name__))
         self._is_busy = False
         try:
-            self._ask((kind, directory))
+            self._query((kind, directory))
         except BaseException:
             self.close()
             raise
@@ -46,10 +46,10 @@ class Worker(Generic[_Object]):
 
         Re-raises its P2PLedgerError, or raises ``run_failed`` if the process has ended.
         """
-        result: _Result = self._ask((method, arguments, keywords))
+        result: _Result = self._query((method, arguments, keywords))
         return result
 
-    def _ask(self, message: object) -> Any:
+    def _query(self, message: object) -> Any:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._is_busy = True

@@ -19,7 +19,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, genesis_account_id
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import NO_OFFSET
 
 DEPOSITORY, BANK = genesis_account_id("CSDC"), genesis_account_id("ICBC")

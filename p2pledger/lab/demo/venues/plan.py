@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Final
 
-from p2pledger.oversight.reports.liquidity import Trade
+from p2pledger.oversight.reports.liquidity import ObservedTrade
 from p2pledger.primitives.names import asset_id, genesis_account_id
 
 SHARE: Final = asset_id("CNE100000007@CSDC")
@@ -62,28 +62,28 @@ class Way:
     def account(self, trader: str) -> bytes:
         return genesis_account_id(self.member(trader))
 
-    def trades(self, seed: int) -> list[Trade]:
+    def trades(self, seed: int) -> list[ObservedTrade]:
         """Return the day's trades, which are the same for every model.
 
         Venues take turns, and the failing broker buys more than it sells.
         """
-        dice, trades = random.Random(seed), []
+        rng, trades = random.Random(seed), []
         traders = [name for name in TRADERS if name != LATE]
 
         def add(minute: int, seller: str, buyer: str) -> None:
-            quantity, price = 100 * dice.randint(1, 50), price_at(minute) + dice.randint(-5, 5)
+            quantity, price = 100 * rng.randint(1, 50), price_at(minute) + rng.randint(-5, 5)
             sides = self.account(seller), self.account(buyer)
-            trades.append(Trade(minute, *sides, SHARE, quantity, MONEY, quantity * price))
+            trades.append(ObservedTrade(minute, *sides, SHARE, quantity, MONEY, quantity * price))
 
         for minute in ROUNDS:
             for _ in range(_TRADES_A_ROUND):
-                seller, buyer = dice.sample(traders, 2)
-                is_swapped = seller == FAILING and dice.random() < 0.6
+                seller, buyer = rng.sample(traders, 2)
+                is_swapped = seller == FAILING and rng.random() < 0.6
                 add(minute, *((buyer, seller) if is_swapped else (seller, buyer)))
         add(ROUNDS[-1], LATE, BROKERS[1])
         return trades
 
-    def batches(self, seed: int) -> Iterator[list[Trade]]:
+    def batches(self, seed: int) -> Iterator[list[ObservedTrade]]:
         """Yield the groups of trades that should settle together, in order.
 
         No trade of the failing broker settles after noon.
@@ -109,7 +109,7 @@ class Way:
                 net.update({trade.buyer: buyer_loss, trade.seller: -buyer_loss})
         return {account: gain for account, gain in net.items() if gain > 0 and account != failing}
 
-    def _due(self, trade: Trade) -> int:
+    def _due(self, trade: ObservedTrade) -> int:
         return next((close for close in self.closes if close > trade.minute), trade.minute)
 
 

@@ -10,14 +10,14 @@ from p2pledger.client.api.client import Client
 from p2pledger.lab.demo.venues import opening, plan
 from p2pledger.lab.demo.venues.plan import MONEY, Way
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
-from p2pledger.oversight.reports.liquidity import Credit, Ended, Figures, Trade, figures_of, nets_of
+from p2pledger.oversight.reports.liquidity import Credit, Ended, Figures, ObservedTrade, figures_of, nets_of
 from p2pledger.primitives.names import asset_text
 
 
 class Sent(NamedTuple):
     """A trade that was sent. ``took_ms`` is the time from sending it until its venue heard that its block is final."""
 
-    trade: Trade
+    trade: ObservedTrade
     identifier: bytes
     took_ms: int
 
@@ -103,7 +103,7 @@ async def _cash_netted(client: Client, way: Way) -> int:
 
 
 async def _wrong_holdings(
-    client: Client, way: Way, seed: int, settled: Sequence[Trade], payments: Sequence[tuple[bytes, bytes, int]]
+    client: Client, way: Way, seed: int, settled: Sequence[ObservedTrade], payments: Sequence[tuple[bytes, bytes, int]]
 ) -> list[str]:
     """Return the holdings that are wrong.
 

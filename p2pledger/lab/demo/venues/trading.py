@@ -26,7 +26,7 @@ from p2pledger.lab.demo.venues.plan import MONEY, SHARE, VENUES, WAYS, Way
 from p2pledger.lab.demo.venues.results import Failures, Sent, result_of
 from p2pledger.lab.load.chain import wait_agreement
 from p2pledger.market.holdings.due import DueItem
-from p2pledger.oversight.reports.liquidity import Figures, Trade
+from p2pledger.oversight.reports.liquidity import Figures, ObservedTrade
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -36,11 +36,11 @@ from p2pledger.primitives.market.instructions import Instruct, Origin, Settle
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
-_PATIENCE_S: Final = 60.0
-_LOOK_AGAIN_S: Final = 0.05
+_TIMEOUT_S: Final = 60.0
+_POLL_AGAIN_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,10 +75,10 @@ async def played(
         hint = "The scenario needs a new one: choose another with --directory"
         raise InvalidInput("the directory holds a ledger already", where=str(directory), hint=hint, code="usage")
     began_s = time.monotonic()
-    view.say(
+    view.echo(
         f"One share, {len(VENUES)} venues, {len(plan.BROKERS)} brokers and {len(plan.BROKER_OF)} funds, seed {seed}"
     )
-    view.say(f"Each trade is made in four markets: {', '.join(way.name for way in WAYS)}. Times are in UTC.")
+    view.echo(f"Each trade is made in four markets: {', '.join(way.name for way in WAYS)}. Times are in UTC.")
     cluster = Cluster(
         validators, seed=seed, directory=directory, brokers=0, members=opening.MEMBERS, opening=False, index=explorer
     )
@@ -100,14 +100,14 @@ class _Days:
         self._trade_day = self._now_ms() // DAY_MS + 1
         self._trades = {way: way.trades(seed) for way in WAYS}
         self._sent: dict[Way, list[Sent]] = {way: [] for way in WAYS}
-        self._told_cycles = dict.fromkeys(WAYS, 0)
+        self._reported_cycles = dict.fromkeys(WAYS, 0)
         self._clock = ""
 
     async def play(self) -> None:
         await self._go_to(0, plan.OPENING)
         for stage in opening.stages(self._seed):
             await self._send(stage)
-        self._say("the depository keeps the brokers, the brokers keep the funds, and all have credit lines")
+        self._report("the depository keeps the brokers, the brokers keep the funds, and all have credit lines")
         closes = {close for way in WAYS for close in way.closes}
         for minute in sorted({*plan.ROUNDS, plan.NOON, *closes}):
             await self._go_to(0, minute)
@@ -124,31 +124,33 @@ class _Days:
     def _now_ms(self) -> int:
         return time.time_ns() // 1_000_000 + self._cluster.ahead_ms
 
-    def _say(self, sentence: str) -> None:
-        self._view.say(f"{self._clock}  {sentence}")
+    def _report(self, sentence: str) -> None:
+        self._view.echo(f"{self._clock}  {sentence}")
 
     async def _go_to(self, day: int, minute: int) -> None:
         """Set the clocks, and report the cycles that close as a result."""
         self._clock = f"T+{day} {minute // 60:02}:{minute % 60:02}"
         time_ms = (self._trade_day + day) * DAY_MS + 60_000 * minute
         self._cluster.advance(timedelta(milliseconds=max(0, time_ms - self._now_ms())))
-        await self._wait_due_work()
+        await self._wait_for_scheduled_tasks()
         for way in (way for way in WAYS if minute in way.closes):
             for cycle in (await self._client.netting(way.market)).statement.cycles:
-                if cycle.closed_ms and cycle.number > self._told_cycles[way]:
-                    self._told_cycles[way] = cycle.number
-                    self._say(f"{way.name}: cycle {cycle.number} settles {cycle.settled} and removes {cycle.removed}")
+                if cycle.closed_ms and cycle.number > self._reported_cycles[way]:
+                    self._reported_cycles[way] = cycle.number
+                    self._report(
+                        f"{way.name}: cycle {cycle.number} settles {cycle.settled} and removes {cycle.removed}"
+                    )
 
-    async def _wait_due_work(self) -> None:
+    async def _wait_for_scheduled_tasks(self) -> None:
         """Wait until no scheduled task is due."""
-        with trio.move_on_after(_PATIENCE_S):
+        with trio.move_on_after(_TIMEOUT_S):
             while True:
                 first = (await self._client.rows(Table.DUE, limit=1)).lines
                 due_ms = DueItem.of(first[0][0]).time_ms if first else U64_MAX
                 if due_ms > self._now_ms():
                     return
-                await trio.sleep(_LOOK_AGAIN_S)
-        raise P2PLedgerError(f"the tasks due at {self._clock} did not finish within {_PATIENCE_S:g} s", code="timeout")
+                await trio.sleep(_POLL_AGAIN_S)
+        raise P2PLedgerError(f"the tasks due at {self._clock} did not finish within {_TIMEOUT_S:g} s", code="timeout")
 
     async def _send(self, acts: Sequence[Act]) -> int:
         """Send transactions, and return the milliseconds until all were final."""
@@ -157,7 +159,7 @@ class _Days:
             draft = await self._client.draft(operations, genesis_account_id(signers[0]))
             signed.append(draft.sign(map(self._cluster.consortium.keypair, signers)))
         begun_s = time.monotonic()
-        for act, outcome in zip(acts, await self._client.submit_and_wait(signed, timeout_s=_PATIENCE_S), strict=True):
+        for act, outcome in zip(acts, await self._client.submit_and_wait(signed, timeout_s=_TIMEOUT_S), strict=True):
             if outcome.code:
                 what = f"a transaction of {act.signers[0]} was refused at {self._clock}"
                 raise P2PLedgerError(what, why=outcome.rule, code=Reason(outcome.code).title)
@@ -168,11 +170,11 @@ class _Days:
         numbers = [number for number, trade in enumerate(self._trades[WAYS[0]]) if trade.minute == minute]
         stopped: set[tuple[Way, int]] = set()
         for venue in VENUES:
-            asked = [(way, number) for way in WAYS for number in numbers if _venue_of(number) == venue]
-            legs = [leg for way, number in asked for leg in self._trades[way][number].legs]
+            requested = [(way, number) for way in WAYS for number in numbers if _venue_of(number) == venue]
+            legs = [leg for way, number in requested for leg in self._trades[way][number].legs]
             columns = [leg.giver for leg in legs], [leg.asset for leg in legs], [leg.amount for leg in legs]
             answer = await self._client.check_trades(genesis_account_id(venue), *columns)
-            stopped.update(asked[at // 2] for at, verdict in enumerate(answer.verdicts) if verdict)
+            stopped.update(requested[at // 2] for at, verdict in enumerate(answer.verdicts) if verdict)
         acts, entered = [], []
         for way, number in ((way, number) for way in WAYS for number in numbers if (way, number) not in stopped):
             trade = self._trades[way][number]
@@ -186,9 +188,9 @@ class _Days:
         for way, trade, identifier in entered:
             self._sent[way].append(Sent(trade, identifier, took_ms))
         checks = f"; pre-trade checks stop {len({number for _, number in stopped})}" if stopped else ""
-        self._say(f"{len(numbers)} trades near {plan.price_at(minute) / 100:.2f}{checks}")
+        self._report(f"{len(numbers)} trades near {plan.price_at(minute) / 100:.2f}{checks}")
 
-    def _instruct(self, way: Way, number: int, trade: Trade) -> Instruct:
+    def _instruct(self, way: Way, number: int, trade: ObservedTrade) -> Instruct:
         venue, reference = genesis_account_id(_venue_of(number)), f"{way.market}-{number + 1}"
         salt, days = reference.encode().ljust(16), (self._trade_day, self._trade_day + way.days)
         return Instruct(venue, salt, Origin.VENUE, b"", reference, *days, way.market, 0, 2, trade.legs)
@@ -201,20 +203,20 @@ class _Days:
             operations += [SetLimit(BANK, broker, LimitKind.CREDIT, asset, 0) for asset in (MONEY, SHARE)]
             operations.append(DeclareDefault(broker, way.market))
         await self._send([Act(("CSDC", "ICBC"), operations)])
-        await self._wait_due_work()
-        self._say(f"{plan.FAILING} fails: its credit is cut, and its open trades are closed out at {price:.2f}")
+        await self._wait_for_scheduled_tasks()
+        self._report(f"{plan.FAILING} fails: its credit is cut, and its open trades are closed out at {price:.2f}")
 
     async def _return_shares(self, ways: Sequence[Way]) -> None:
         late = [self._trades[way][-1] for way in ways]
         await self._send([Act(("CSDC",), [Transfer(DEPOSITORY, each.seller, SHARE, each.quantity) for each in late])])
-        self._say(f"{' and '.join(way.name for way in ways)}: {plan.LATE} has the shares that it sold, one day late")
+        self._report(f"{' and '.join(way.name for way in ways)}: {plan.LATE} has the shares that it sold, one day late")
 
     async def report(self, began_s: float) -> Report:
         client, cluster = self._client, self._cluster
         height, tables = await table_rows(client, (Table.INSTRUCTIONS,))
         rows = tables[Table.INSTRUCTIONS]
         results = {way.name: await result_of(client, way, self._seed, self._sent[way], rows) for way in WAYS}
-        standings = await wait_agreement(cluster, _PATIENCE_S, height)
+        standings = await wait_agreement(cluster, _TIMEOUT_S, height)
         supply = [*(await client.supply()).findings, *(await recount(client))[1]]
         return Report(
             trades=len(self._trades[WAYS[0]]),

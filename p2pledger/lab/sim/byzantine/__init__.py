@@ -27,7 +27,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
 from p2pledger.lab.sim.byzantine.equivocator import Equivocator
 from p2pledger.lab.sim.byzantine.forgers import Forger, Impersonator, Replayer, StaleVoter
 from p2pledger.lab.sim.byzantine.omissions import Nuller, Silent, Withholder
@@ -46,19 +46,19 @@ Only ``sim/attacks.py`` uses it.
 FORGER: Final = "forger"
 """The name of the behaviour ``Forger``, which only ``sim/attacks.py`` uses.
 
-It is left out of ``VILLAINS``, from which random runs draw: adding it would change the scenarios of existing seeds.
+It is left out of ``BYZANTINE_KINDS``, from which random runs draw: adding it would change existing seeds' scenarios.
 """
 SABOTEUR: Final = "saboteur"
 """The name of the behaviour ``Saboteur``, which only ``Scenario.with_distance`` uses, for the same reason."""
-_ANYWHERE: Final[dict[str, type[Villain]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
-_VOTING: Final[dict[str, type[Villain]]] = {
+_ANYWHERE: Final[dict[str, type[ByzantineNode]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
+_VOTING: Final[dict[str, type[ByzantineNode]]] = {
     "equivocator": Equivocator,
     "nuller": Nuller,
     "impersonator": Impersonator,
     "stale voter": StaleVoter,
 }
-_PRODUCING: Final[dict[str, type[Villain]]] = {"impersonator": BlockForger}
-VILLAINS: Final[dict[str, dict[str, type[Villain]]]] = {
+_PRODUCING: Final[dict[str, type[ByzantineNode]]] = {"impersonator": BlockForger}
+BYZANTINE_KINDS: Final[dict[str, dict[str, type[ByzantineNode]]]] = {
     "simplex": _ANYWHERE | _VOTING,
     "pow": _ANYWHERE | _PRODUCING | {"selfish": SelfishMiner},
     "pos": _ANYWHERE
@@ -75,16 +75,16 @@ VILLAINS: Final[dict[str, dict[str, type[Villain]]]] = {
 """The Byzantine wrappers by engine and name. Twins apply to every engine, and need no wrapper."""
 
 
-def villains_of(engine: str) -> tuple[str, ...]:
+def byzantine_kinds_of(engine: str) -> tuple[str, ...]:
     """Return the kinds of Byzantine node that apply to an engine."""
-    return (*VILLAINS[engine], TWINS)
+    return (*BYZANTINE_KINDS[engine], TWINS)
 
 
 def disguise(kind: str, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> PeerLike:
     """Wrap an honest peer in the named Byzantine behaviour. Twins and a private chain need no wrapper."""
     if kind in (TWINS, PRIVATE_CHAIN):
         return inner
-    behaviours: dict[str, type[Villain]] = {FORGER: Forger, SABOTEUR: Saboteur, **VILLAINS[genesis.engine]}
+    behaviours: dict[str, type[ByzantineNode]] = {FORGER: Forger, SABOTEUR: Saboteur, **BYZANTINE_KINDS[genesis.engine]}
     behaviour = behaviours.get(kind)
     if behaviour is None:
         raise ValueError(f"there is no Byzantine node of kind {kind!r}")

@@ -24,7 +24,7 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 
 
-class Villain:
+class ByzantineNode:
     """A Byzantine wrapper around an honest peer. ``answer`` may alter the peer's messages, and ``add`` sends more."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
@@ -75,7 +75,7 @@ class Villain:
         """Return the messages to send to another validator instead of this one."""
         return (send,)
 
-    def add(self, heard: Received) -> Iterable[Effect]:
+    def add(self, received: Received) -> Iterable[Effect]:
         """Return the extra messages to send on receiving this one from another validator."""
         return ()
 
@@ -95,15 +95,15 @@ class Villain:
     def nullify(self, view: int) -> Message:
         return VoteMessage(self.vote(view, VoteKind.NULLIFY, ZERO_HASH).encode())
 
-    def heard_of(self, heard: Received) -> tuple[int, bytes] | None:
+    def heard_of(self, received: Received) -> tuple[int, bytes] | None:
         """Return the view and block (zero for none) of a consensus message; None for other messages."""
-        known = said(heard.payload)
+        known = said(received.payload)
         if known is None:
             return None
         self.epoch = max(self.epoch, known[0])
         return known[1], known[2]
 
-    def tell_all(self, message: Message) -> list[Effect]:
+    def send_to_all(self, message: Message) -> list[Effect]:
         payload = message.encode()
         return [Send(session, payload) for session in self.sessions]
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.events import Received
 from p2pledger.engine.node.effects import Effect
-from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
 from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -29,7 +29,7 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
 
 
-class Equivocator(Villain):
+class Equivocator(ByzantineNode):
     """Makes two proposals for one view, and sends each to half of the validators, alternating in key order."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
@@ -65,25 +65,25 @@ class Equivocator(Villain):
         vote = self.vote(other.header.view, VoteKind.NOTARISE, other.id)
         return [Send(send.session, ProposalMessage(other.encode(), vote.encode()).encode())]
 
-    def add(self, heard: Received) -> list[Effect]:
+    def add(self, received: Received) -> list[Effect]:
         """Return the extra votes to send when a validator shows support for a block.
 
         That validator gets notarise and finalise votes for the block. One time in four, all others get a nullify vote
         for the same view.
         """
-        known = self.heard_of(heard)
+        known = self.heard_of(received)
         if known is None:
             return []
         view, block = known
-        if block == ZERO_HASH or (view, block, heard.session) in self._supported:
+        if block == ZERO_HASH or (view, block, received.session) in self._supported:
             return []
-        self._supported.add((view, block, heard.session))
+        self._supported.add((view, block, received.session))
         lies: list[Effect] = [
-            Send(heard.session, VoteMessage(self.vote(view, kind, block).encode()).encode())
+            Send(received.session, VoteMessage(self.vote(view, kind, block).encode()).encode())
             for kind in (VoteKind.NOTARISE, VoteKind.FINALISE)
         ]
         if not self.chance.randrange(4):
             for session in self.sessions:
-                if session != heard.session:
+                if session != received.session:
                     lies.append(Send(session, self.nullify(view).encode()))
         return lies

@@ -14,7 +14,7 @@ from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.events import Received
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.effects import Effect
-from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
 from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis
@@ -38,15 +38,15 @@ _KEPT_VIEWS: Final = 64
 _KINDS: Final = (VoteKind.NOTARISE, VoteKind.FINALISE)
 
 
-class Impersonator(Villain):
+class Impersonator(ByzantineNode):
     """Forges votes and certificates in the names of other validators.
 
     It sends votes for others with its own signature or an invalid one. It sends certificates that repeat its own
     signature, or name validators who never signed. Its replayed handshakes are in ``p2pledger.lab.sim.impostor``.
     """
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        known = self.heard_of(heard)
+    def add(self, received: Received) -> Iterable[Effect]:
+        known = self.heard_of(received)
         if known is None or self.chance.randrange(6):
             return ()
         view, block = known
@@ -64,7 +64,7 @@ class Impersonator(Villain):
                 message = self._certificate(view, kind, block, [self.signer] * self.seats.quorum)
             case _:
                 message = self._certificate(view, kind, block, list(range(len(self.seats)))[: self.seats.quorum])
-        return self.tell_all(message)
+        return self.send_to_all(message)
 
     def _certificate(self, view: int, kind: VoteKind, block: bytes, signers: list[int]) -> Message:
         signature = self.vote(view, kind, block).signature
@@ -72,7 +72,7 @@ class Impersonator(Villain):
         return CertificateMessage(encode((1, self.epoch, view, int(kind), block, pairs)))
 
 
-class Forger(Villain):
+class Forger(ByzantineNode):
     """A leader that repeats a client's transaction without its consent, and proposes a block with that copy.
 
     The copy has a new salt and the original's signatures. Its batch and block are valid in every other respect.
@@ -82,8 +82,8 @@ class Forger(Villain):
         super().__init__(inner, genesis, keypair, chance)
         self._copy = b""
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        message = decode_message(heard.payload)
+    def add(self, received: Received) -> Iterable[Effect]:
+        message = decode_message(received.payload)
         if isinstance(message, BatchMessage | BatchForLeader):
             batch, _ = decode(message.data, limit_bytes=len(message.data), what="batch")
             original = SignedTransaction.decode(encode(batch[-1][0]))
@@ -106,7 +106,7 @@ class Forger(Villain):
         return [Send(send.session, each.encode()) for each in (proposal, BatchMessage(sign_batch(batch, self.keypair)))]
 
 
-class Replayer(Villain):
+class Replayer(ByzantineNode):
     """Records the votes, proposals, blocks, batches and requests of others, and replays them to any node at any
     time.
     """
@@ -115,15 +115,15 @@ class Replayer(Villain):
         super().__init__(inner, genesis, keypair, chance)
         self._kept: deque[bytes] = deque(maxlen=_KEPT_FRAMES)
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        self._kept.append(heard.payload)
+    def add(self, received: Received) -> Iterable[Effect]:
+        self._kept.append(received.payload)
         if self.chance.randrange(5):
             return
         for _ in range(1 + self.chance.randrange(3)):
             yield Send(self.chance.choice(list(self.sessions)), self.chance.choice(self._kept))
 
 
-class RetiredVoter(Villain):
+class RetiredVoter(ByzantineNode):
     """Is honest while its key has the seat, and then votes in its successor's place, for and against every block."""
 
     def __init__(
@@ -141,10 +141,10 @@ class RetiredVoter(Villain):
         self._reached = reached
         self._voted = (0, 0)
 
-    def add(self, heard: Received) -> Iterator[Effect]:
+    def add(self, received: Received) -> Iterator[Effect]:
         node = self._node
         self.epoch = max(self.epoch, node.validators.epoch)
-        view, block = self.heard_of(heard) or (node.final_block.header.view + 1, node.final_block.id)
+        view, block = self.heard_of(received) or (node.final_block.header.view + 1, node.final_block.id)
         signer = validators_in_force(self.final_version, self.epoch).signer_index(self._successor)
         if signer is None or block == ZERO_HASH or (self.epoch, view) <= self._voted:
             return
@@ -152,18 +152,18 @@ class RetiredVoter(Villain):
         self._reached["fault: vote by a replaced key"] += 1
         for kind in self.chance.sample(list(VoteKind), len(VoteKind)):
             vote = self.vote(view, kind, ZERO_HASH if kind is VoteKind.NULLIFY else block, signer=signer)
-            yield from self.tell_all(VoteMessage(vote.encode()))
+            yield from self.send_to_all(VoteMessage(vote.encode()))
 
 
-class StaleVoter(Villain):
+class StaleVoter(ByzantineNode):
     """Votes in long-past views, far-future views and other epochs, and for blocks that have lost."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)
         self._past: deque[tuple[int, bytes]] = deque(maxlen=_KEPT_VIEWS)
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        known = self.heard_of(heard)
+    def add(self, received: Received) -> Iterable[Effect]:
+        known = self.heard_of(received)
         if known is None:
             return ()
         if known not in self._past:
@@ -180,4 +180,4 @@ class StaleVoter(Villain):
         if not self.chance.randrange(6):
             elsewhere, self.epoch = self.epoch, self.epoch + self.chance.choice((1, 2))
             vote, self.epoch = self.vote(view, kind, block), elsewhere
-        return self.tell_all(VoteMessage(vote.encode()))
+        return self.send_to_all(VoteMessage(vote.encode()))

@@ -9,7 +9,7 @@ from typing import Final
 from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.events import Received
 from p2pledger.engine.node.effects import Effect
-from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
 from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
@@ -27,14 +27,14 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 
 
-class Silent(Villain):
+class Silent(ByzantineNode):
     """Receives everything, and sends nothing to other validators."""
 
     def answer(self, send: Send) -> Iterable[Effect]:
         return ()
 
 
-class Withholder(Villain):
+class Withholder(ByzantineNode):
     """Votes and proposes, but withholds its data and answers no request for any."""
 
     _KEPT: Final = (BatchMessage, BatchForLeader, Chain, Branch)
@@ -46,7 +46,7 @@ class Withholder(Villain):
         return (send,)
 
 
-class Nuller(Villain):
+class Nuller(ByzantineNode):
     """Tries to end every view without a block: it proposes nothing, supports nothing, and nullifies at once."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
@@ -64,9 +64,9 @@ class Nuller(Villain):
             case _:
                 return (send,)
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        known = self.heard_of(heard)
+    def add(self, received: Received) -> Iterable[Effect]:
+        known = self.heard_of(received)
         if known is None or known[0] <= self._nullified:
             return ()
         self._nullified = known[0]
-        return self.tell_all(self.nullify(known[0]))
+        return self.send_to_all(self.nullify(known[0]))

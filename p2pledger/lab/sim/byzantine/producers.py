@@ -19,7 +19,7 @@ from p2pledger.engine.network.events import Computed, Event, Received, Started, 
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.effects import Compute, Effect, Persist
 from p2pledger.engine.node.eligibility import read_eligibility
-from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.blocks import Block
@@ -40,7 +40,7 @@ def unpack(row: bytes | None) -> Any:
     return msgpack.unpackb(row, use_list=False)
 
 
-class Producer(Villain):
+class Producer(ByzantineNode):
     """The base of Byzantine block producers. It recognises its own blocks and those that it receives."""
 
     def own_block(self, send: Send) -> Block | None:
@@ -53,15 +53,15 @@ class Producer(Villain):
         return block if block is not None and block.header.proposer == self.keypair.public_key else None
 
     @staticmethod
-    def heard_block(heard: Received) -> Block | None:
+    def heard_block(received: Received) -> Block | None:
         try:
-            message = decode_message(heard.payload)
+            message = decode_message(received.payload)
             return Block.decode(message.block) if isinstance(message, BlockMessage) else None
         except PeerFault:
             return None
 
     def show(self, block: Block) -> list[Effect]:
-        return self.tell_all(BlockMessage(block.encode()))
+        return self.send_to_all(BlockMessage(block.encode()))
 
 
 class SelfishMiner(Producer):
@@ -94,8 +94,8 @@ class SelfishMiner(Producer):
             case _:
                 return (send,)
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        block = self.heard_block(heard)
+    def add(self, received: Received) -> Iterable[Effect]:
+        block = self.heard_block(received)
         if block is None or block.height <= self._public:
             return ()
         self._public = block.height
@@ -137,8 +137,8 @@ class DoubleProducer(Producer):
 class BlockForger(Producer):
     """Alters others' blocks, and sends them as theirs or as its own, in past and future slots."""
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        block = self.heard_block(heard)
+    def add(self, received: Received) -> Iterable[Effect]:
+        block = self.heard_block(received)
         if block is None or self.chance.randrange(4):
             return ()
         header = block.header
@@ -193,18 +193,18 @@ class LongRangeStaker(Producer):
             effects += self.show(head)
         return effects
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        match decode_message(heard.payload):
+    def add(self, received: Received) -> Iterable[Effect]:
+        match decode_message(received.payload):
             case WantBranch(block, limit):
                 blocks: list[bytes] = []
                 data = self._shadow.node.block(block)
                 while data is not None and len(blocks) < limit:
                     blocks.append(data)
                     data = self._shadow.node.block(Block.decode(data).header.parent)
-                return (Send(heard.session, Branch(tuple(blocks)).encode()),) if blocks else ()
+                return (Send(received.session, Branch(tuple(blocks)).encode()),) if blocks else ()
             case WantBlocks(names):
                 found = [data for name in names if (data := self._shadow.node.block(name)) is not None]
-                return [Send(heard.session, BlockMessage(data).encode()) for data in found]
+                return [Send(received.session, BlockMessage(data).encode()) for data in found]
             case _:
                 return ()
 
@@ -236,18 +236,18 @@ class Grinder(Producer):
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)
-        self._judged: dict[bytes, bool] = {}
+        self._validated: dict[bytes, bool] = {}
         self.tried = self.kept = 0
 
     def answer(self, send: Send) -> Iterable[Effect]:
         block = self.own_block(send)
         if block is None:
             return (send,)
-        if block.id not in self._judged:
+        if block.id not in self._validated:
             self.tried += 1
-            self._judged[block.id] = self._suits(block)
-            self.kept += not self._judged[block.id]
-        return (send,) if self._judged[block.id] else ()
+            self._validated[block.id] = self._suits(block)
+            self.kept += not self._validated[block.id]
+        return (send,) if self._validated[block.id] else ()
 
     def _suits(self, block: Block) -> bool:
         inner = self.inner

@@ -10,7 +10,7 @@ from typing import Final
 from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.events import Received
 from p2pledger.engine.node.effects import Effect
-from p2pledger.lab.sim.byzantine.base import Villain
+from p2pledger.lab.sim.byzantine.base import ByzantineNode
 from p2pledger.lab.sim.machine import PeerLike
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import ProposalMessage, QuorumDistance, VoteMessage, decode_message
@@ -21,7 +21,7 @@ _MAX_VIEWS_AHEAD: Final = 80
 """Beyond the range in which honest validators follow a pass."""
 
 
-class Saboteur(Villain):
+class Saboteur(ByzantineNode):
     """Shows some proposals only to the next leader, who builds on them in vain.
 
     It also passes turns, but tells only some validators and then proposes anyway, and it lies about its distance.
@@ -45,8 +45,8 @@ class Saboteur(Villain):
             case _:
                 return (send,)
 
-    def add(self, heard: Received) -> Iterable[Effect]:
-        known = self.heard_of(heard)
+    def add(self, received: Received) -> Iterable[Effect]:
+        known = self.heard_of(received)
         if known is None or not any(known[1]) or known[0] <= self._newest_view:
             return ()
         self._newest_view = known[0]
@@ -54,4 +54,4 @@ class Saboteur(Villain):
         if self.seats.leader(view) != self.signer or self.chance.randrange(2):
             return ()
         self._passed_views.add(view)
-        return [send for send in self.tell_all(self.nullify(view)) if self.chance.randrange(4)]
+        return [send for send in self.send_to_all(self.nullify(view)) if self.chance.randrange(4)]

@@ -45,17 +45,17 @@ BOOKKEEPERS: Final[tuple[tuple[str, Callable[[Evidence, History], list[str]]], .
     ("debts", check_debts),
 )
 """The checkers that also need the reference ledger's replay of the final chain."""
-_MOST_PER_CHECKER: Final = 5
+_MAX_PER_CHECKER: Final = 5
 
 
-def judge(evidence: Evidence) -> list[Violation]:
+def validate(evidence: Evidence) -> list[Violation]:
     """Return all violations, at most the first five of each checker."""
     found = _breaches(evidence)
     for name, check in CHECKERS:
-        found += [Violation(evidence.seed, name, sentence) for sentence in check(evidence)[:_MOST_PER_CHECKER]]
+        found += [Violation(evidence.seed, name, sentence) for sentence in check(evidence)[:_MAX_PER_CHECKER]]
     history = replay(evidence)
-    for name, judge_books in BOOKKEEPERS:
-        sentences = judge_books(evidence, history)[:_MOST_PER_CHECKER]
+    for name, validate_books in BOOKKEEPERS:
+        sentences = validate_books(evidence, history)[:_MAX_PER_CHECKER]
         found += [Violation(evidence.seed, name, sentence) for sentence in sentences]
     return found
 
@@ -66,7 +66,7 @@ def _breaches(evidence: Evidence) -> list[Violation]:
     counts: Counter[str] = Counter()
     for checker, node, sentence in dict.fromkeys(evidence.breaches):
         counts[checker] += 1
-        if counts[checker] <= _MOST_PER_CHECKER:
+        if counts[checker] <= _MAX_PER_CHECKER:
             found.append(Violation(evidence.seed, checker, f"{node}: {sentence}"))
     return found
 
@@ -74,7 +74,7 @@ def _breaches(evidence: Evidence) -> list[Violation]:
 _OWN_FAULTS: Final = ("exception", "disk", "livelock")
 
 
-def judge_beyond(evidence: Evidence) -> list[Violation]:
+def validate_beyond(evidence: Evidence) -> list[Violation]:
     """Return the violations of the properties that must hold even when the adversary exceeds the engine's threshold.
 
     No honest node may retract a final block, contradict its votes, overfill its queues or raise an exception. A fork
@@ -82,5 +82,5 @@ def judge_beyond(evidence: Evidence) -> list[Violation]:
     """
     found = [violation for violation in _breaches(evidence) if violation.checker in _OWN_FAULTS]
     for name, check in (("alarm", check_alarm), ("votes", check_votes), ("bounds", check_bounds)):
-        found += [Violation(evidence.seed, name, sentence) for sentence in check(evidence)[:_MOST_PER_CHECKER]]
+        found += [Violation(evidence.seed, name, sentence) for sentence in check(evidence)[:_MAX_PER_CHECKER]]
     return found

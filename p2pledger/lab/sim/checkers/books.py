@@ -237,7 +237,7 @@ class Books:
         for index, (body, signatures) in enumerate(transactions):
             identifier, outcome = identifier_of(body), given.get(index) if given else None
             try:
-                self._judge(height, body, identifier, {key for key, _ in signatures}, () if outcome else body[6])
+                self._validate(height, body, identifier, {key for key, _ in signatures}, () if outcome else body[6])
                 fee = self._fee(body)
                 if fee:
                     self.native[body[4]] -= fee
@@ -326,7 +326,7 @@ class Books:
             for name in [name for name, row in table.items() if not row]:
                 del table[name]
 
-    def _judge(self, height: int, body: Any, identifier: bytes, signers: set[bytes], operations: Any) -> None:
+    def _validate(self, height: int, body: Any, identifier: bytes, signers: set[bytes], operations: Any) -> None:
         valid_until = body[2]
         if valid_until < height:
             raise Refused(EXPIRED)
@@ -338,7 +338,7 @@ class Books:
             raise Refused(FEE)
         needed = [(body[4], WHOLE)]
 
-        def judge_needed() -> None:
+        def validate_needed() -> None:
             for account, operation in needed:
                 if account not in self.accounts:
                     raise Refused(NO_ACCOUNT, operation)
@@ -347,7 +347,7 @@ class Books:
                     raise Refused(UNAUTHORISED, operation)
             needed.clear()
 
-        judge_needed()
+        validate_needed()
         for index, operation in enumerate(operations):
             code = operation[0]
             if code in (13, 14):
@@ -359,7 +359,7 @@ class Books:
             else:
                 if code == 5:
                     needed.append((operation[2], index))
-                    judge_needed()
+                    validate_needed()
                 asset = operation[1]
                 if code == 6:
                     if asset[12:] not in self.registers:
@@ -369,7 +369,7 @@ class Books:
                     raise Refused(NO_ASSET, index)
                 else:
                     needed.append((self.assets[asset][2], index))
-            judge_needed()
+            validate_needed()
         if self.native.get(body[4], 0) < self._fee(body):
             raise Refused(NO_FEE)
 

@@ -28,13 +28,13 @@ FOLLOWS = {
 
 def check_delivery(evidence: Evidence) -> list[str]:
     faults: list[str] = []
-    told = Counter((notice.client, notice.session, notice.transaction) for notice in evidence.notices)
-    for (client, session, transaction), times in told.items():
-        asked = evidence.asked[client, session, transaction]
-        if times > asked:
+    reported = Counter((notice.client, notice.session, notice.transaction) for notice in evidence.notices)
+    for (client, session, transaction), times in reported.items():
+        requested = evidence.asked[client, session, transaction]
+        if times > requested:
             faults.append(
-                f"{client} submitted {transaction.hex()[:16]} {asked} times in a session and was told {times} times "
-                f"that it is settled"
+                f"{client} submitted {transaction.hex()[:16]} {requested} times in a session and was told {times} "
+                f"times that it is settled"
             )
 
     heard = [

@@ -16,7 +16,7 @@ _FRAMES_PER_NODE_HOUR: Final = 60
 def check_idle(evidence: Evidence) -> list[str]:
     faults = []
     node_seconds = len(evidence.heights) * evidence.idle_s
-    frames = _FRAMES_PER_NODE_HOUR * node_seconds // 3_600 if evidence.has_villains else 0
+    frames = _FRAMES_PER_NODE_HOUR * node_seconds // 3_600 if evidence.has_byzantine_nodes else 0
     if evidence.idle_frames > frames:
         faults.append(
             f"{evidence.idle_frames} frames were sent in {evidence.idle_s} idle seconds; {frames} are allowed"

@@ -35,8 +35,8 @@ def check_validity(evidence: Evidence, history: History) -> list[str]:
     ]
 
     for notice in evidence.notices:
-        told = (notice.code, notice.operation)
-        if told not in outcomes.get((notice.height, notice.transaction), set()):
+        reported = (notice.code, notice.operation)
+        if reported not in outcomes.get((notice.height, notice.transaction), set()):
             faults.append(
                 f"{notice.node} told {notice.client} that {notice.transaction.hex()[:16]} is final at height "
                 f"{notice.height} with code {notice.code}, operation {notice.operation}; the final chain says otherwise"

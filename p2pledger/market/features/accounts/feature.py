@@ -20,7 +20,7 @@ from p2pledger.market.features.accounts.markers import MarkerRow
 from p2pledger.market.features.accounts.rules import RULES
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema import fields
 
@@ -37,7 +37,7 @@ ACCOUNTS: Final = Feature(
     rows=(Account, Asset, Holding, Lock, Encumbrance, Register, FinalityRow, KeyNamesRow, MarkerRow, FormerKeysRow),
     rules=RULES,
     scheduled_tasks={},
-    views=(View("key_names", key_names, (fields.Account("account"),), Tells.OWN),),
+    views=(View("key_names", key_names, (fields.Account("account"),), Visibility.OWN),),
     indexes=(),
     invariants=(check_conservation,),
     encumbrancers=(Encumbrancer("controller", Bucket.LOCKED, Table.ACCOUNTS),),

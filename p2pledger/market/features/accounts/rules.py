@@ -37,7 +37,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _CURRENCY: Final = re.compile(rb"[A-Z]{3}\0{9}")
 

@@ -20,7 +20,7 @@ from p2pledger.market.features.applications.rows import (
 )
 from p2pledger.market.features.applications.rules import CallApplicationRule
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES, CallApplication
 from p2pledger.primitives.schema.fields import Blob, Digest, Number, Text
 
@@ -43,10 +43,10 @@ APPLICATIONS: Final = Feature(
     rules={CallApplication: CallApplicationRule()},
     scheduled_tasks={DueKind.WAKE_APPLICATION: lifecycle.wake, DueKind.UPGRADE_APPLICATION: lifecycle.upgrade},
     views=(
-        View("application", views.application, (), Tells.PUBLIC),
-        View(views.QUERY_VIEW, views.application_query, _QUERY, Tells.ALL),
-        View("application_result", views.application_result, _RESULT, Tells.NAMED),
-        View("application_events", views.application_events, (Number("after_number"),), Tells.ALL),
+        View("application", views.application, (), Visibility.PUBLIC),
+        View(views.QUERY_VIEW, views.application_query, _QUERY, Visibility.ALL),
+        View("application_result", views.application_result, _RESULT, Visibility.NAMED),
+        View("application_events", views.application_events, (Number("after_number"),), Visibility.ALL),
     ),
     indexes=(),
     invariants=(check_application,),

@@ -10,7 +10,7 @@ from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.asset_indexes import by_asset
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.approvals import AddApprovalStep, DecideApproval, ExecuteApproved, RequestApproval
 from p2pledger.primitives.schema.fields import Account, Reference
@@ -35,8 +35,8 @@ APPROVALS: Final = Feature(
     },
     scheduled_tasks={DueKind.APPROVAL_EXPIRY: rules.expire_approval},
     views=(
-        View("approval", views.approval, (Reference("approval"), CURSOR), Tells.OWN),
-        View("approvals", views.approvals, (Account("party"), CURSOR), Tells.OWN),
+        View("approval", views.approval, (Reference("approval"), CURSOR), Visibility.OWN),
+        View("approvals", views.approvals, (Account("party"), CURSOR), Visibility.OWN),
     ),
     indexes=(by_asset(230, ApprovalStep, rules.assets_of, 34),),
     invariants=(),

@@ -23,7 +23,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import Change, converting_assets, register_closed
-from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN, decode_drafted, require_deadline
+from p2pledger.market.features.drafts.rules import KEPT_MS, MAX_OPEN, decode_drafted, require_deadline
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.idempotency.rules import HeldKey, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -58,9 +58,9 @@ from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Instrument
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.schemas import Operation, since
 
-MAX_QUEUE_BYTES: Final = MOST_OPEN * MAX_DRAFT_BYTES
+MAX_QUEUE_BYTES: Final = MAX_OPEN * MAX_DRAFT_BYTES
 """The limit on a party's open requests: as much state as its open drafts may take."""
 _REQUEST_BYTES: Final = 4_096
 _STEP_BYTES: Final = 256

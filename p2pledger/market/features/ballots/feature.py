@@ -13,7 +13,7 @@ from p2pledger.market.features.ballots.rows import Ballot, Proxy, Tally, VoteOf,
 from p2pledger.market.features.ballots.rules import RULES
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.schema.fields import Account, AssetName, Blob, Reference
 
 _MOVES_NOTHING: Final = NotApplicable("a vote moves, reserves and promises no units")
@@ -24,10 +24,10 @@ BALLOTS: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.COUNT_VOTERS: lifecycle.count_voters, DueKind.CLOSE_VOTE: lifecycle.close_vote},
     views=(
-        View("vote", views.vote, (Reference("vote"),), Tells.PUBLIC, facts=views.vote_facts),
-        View("votes", views.votes, (AssetName("asset"), Blob("after", 0, 32)), Tells.PUBLIC),
-        View("ballots", views.ballots, (Reference("vote"), CURSOR), Tells.OWN),
-        View("voting_rights", views.voting_rights, (Reference("vote"), Account("party"), CURSOR), Tells.OWN),
+        View("vote", views.vote, (Reference("vote"),), Visibility.PUBLIC, facts=views.vote_facts),
+        View("votes", views.votes, (AssetName("asset"), Blob("after", 0, 32)), Visibility.PUBLIC),
+        View("ballots", views.ballots, (Reference("vote"), CURSOR), Visibility.OWN),
+        View("voting_rights", views.voting_rights, (Reference("vote"), Account("party"), CURSOR), Visibility.OWN),
     ),
     indexes=(),
     invariants=(check_votes,),

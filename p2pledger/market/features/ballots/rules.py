@@ -44,7 +44,7 @@ from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBall
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
 

@@ -14,7 +14,7 @@ from p2pledger.market.features.board.rules import RULES, expire_posting
 from p2pledger.market.features.offers.causes import CAUSES
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.schema.fields import Account, AssetName, Blob
 
 _UNTIL_ACCEPTED: Final = NotApplicable("nothing is owed until a quote is accepted, and then it settles at once")
@@ -31,8 +31,8 @@ BOARD: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.POSTING_EXPIRY: expire_posting},
     views=(
-        View("board", views.board, (AssetName("security", optional=True), _AFTER), Tells.PUBLIC),
-        View("negotiations", views.negotiations, (Account("party"), _AFTER), Tells.OWN),
+        View("board", views.board, (AssetName("security", optional=True), _AFTER), Visibility.PUBLIC),
+        View("negotiations", views.negotiations, (Account("party"), _AFTER), Visibility.OWN),
     ),
     indexes=(POSTINGS_BY_ASSET,),
     invariants=(check_board,),

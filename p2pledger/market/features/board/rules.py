@@ -48,7 +48,7 @@ from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
 

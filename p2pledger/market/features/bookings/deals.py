@@ -23,7 +23,7 @@ from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Affirm,
 from p2pledger.primitives.market.repeats import SECOND_ROLES, VIEWPOINT_TERMS
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 KEPT_MS: Final = 45 * DAY_MS

@@ -7,10 +7,10 @@ from typing import Final
 from p2pledger.market.feature import Feature, NotApplicable, View
 from p2pledger.market.features.bookings import rules, tasks, trade_lists, views
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.bookings import ListBookedTrades, PairBooking
 from p2pledger.primitives.schema.fields import Account, Blob, Day, Reference, Switch
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 
 _NO_UNITS: Final = NotApplicable("a booking moves nothing; its draft or deal is reported")
 _PARTY: Final = Account("party")
@@ -29,10 +29,10 @@ BOOKINGS: Final = Feature(
         DueKind.FORGET_TRADE_LIST: trade_lists.forget_trade_list,
     },
     views=(
-        View("unpaired_bookings", views.unpaired_bookings, (_PARTY, _AFTER), Tells.OWN),
-        View("booking_warnings", views.booking_warnings, (_PARTY, _OPERATIONS), Tells.OWN),
-        View("firm_trades", views.firm_trades, (*_BY_DATES, Switch("all")), Tells.OWN),
-        View("booked_trade_lists", views.booked_trade_lists, _BY_DATES, Tells.OWN),
+        View("unpaired_bookings", views.unpaired_bookings, (_PARTY, _AFTER), Visibility.OWN),
+        View("booking_warnings", views.booking_warnings, (_PARTY, _OPERATIONS), Visibility.OWN),
+        View("firm_trades", views.firm_trades, (*_BY_DATES, Switch("all")), Visibility.OWN),
+        View("booked_trade_lists", views.booked_trade_lists, _BY_DATES, Visibility.OWN),
     ),
     indexes=(views.BOOKINGS_BY_FIRM, views.LISTS_BY_FIRM),
     invariants=(),

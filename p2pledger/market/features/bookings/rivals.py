@@ -30,7 +30,7 @@ from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.instructions import Cancel, Settle
 from p2pledger.primitives.market.repos import OpenRepo, agreement_id
 from p2pledger.primitives.responses.bookings import BookingWarning
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_SCANNED: Final = 4_096

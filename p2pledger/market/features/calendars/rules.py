@@ -24,10 +24,10 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 
-_MOST_CLOSED: Final = 64
+_MAX_CLOSED: Final = 64
 """The limit on a calendar's days that are closed at short notice. Days more than a year in the past do not count."""
 _REMEMBERED_DAYS: Final = 366
 
@@ -122,8 +122,8 @@ class CloseDayRule:
             raise Refused(Reason.WRONG_TIME, f"{day_text(operation.day)} is closed already")
         today = row.day_of(block.time_ms)
         kept = tuple([closed for closed in row.closed_days if closed.day + _REMEMBERED_DAYS >= today])
-        if len(kept) == _MOST_CLOSED:
-            raise Refused(Reason.BAD_CALENDAR, f"{_MOST_CLOSED} days are closed at short notice")
+        if len(kept) == _MAX_CLOSED:
+            raise Refused(Reason.BAD_CALENDAR, f"{_MAX_CLOSED} days are closed at short notice")
         closed = tuple(sorted((*kept, ClosedDay(operation.day, operation.reason)), key=lambda one: one.day))
         _put(books, block, replace(row, closed_days=closed))
 

@@ -21,7 +21,7 @@ from p2pledger.market.features.cap_table.explorer import EXPLORER
 from p2pledger.market.features.cap_table.invariants import check_cap_tables
 from p2pledger.market.features.cap_table.reorganisation import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.schema.fields import Account, Blob, Day, Number, Text
@@ -77,12 +77,12 @@ CAP_TABLE: Final = Feature(
     },
     scheduled_tasks={DueKind.CERTIFY_HOLDERS: classes.certify_holders, DueKind.OPTION_EXPIRY: _expire},
     views=(
-        View("cap_table", views.cap_table, (_COMPANY, _AFTER), Tells.OWN),
-        View("cap_table_journal", views.cap_table_journal, (_COMPANY, Number("first")), Tells.OWN),
-        View("share_certificate", views.certificate, (_COMPANY, _LABEL), Tells.OWN),
-        View("option_grants", views.option_grants, (_COMPANY, _DAY, _AFTER), Tells.OWN),
-        View("grant_vesting", views.grant_vesting, (_COMPANY, _LABEL, _DAY), Tells.OWN),
-        View("cap_table_records", views.cap_table_records, (_COMPANY, _DAY, Blob("after", 0, 32)), Tells.OWN),
+        View("cap_table", views.cap_table, (_COMPANY, _AFTER), Visibility.OWN),
+        View("cap_table_journal", views.cap_table_journal, (_COMPANY, Number("first")), Visibility.OWN),
+        View("share_certificate", views.certificate, (_COMPANY, _LABEL), Visibility.OWN),
+        View("option_grants", views.option_grants, (_COMPANY, _DAY, _AFTER), Visibility.OWN),
+        View("grant_vesting", views.grant_vesting, (_COMPANY, _LABEL, _DAY), Visibility.OWN),
+        View("cap_table_records", views.cap_table_records, (_COMPANY, _DAY, Blob("after", 0, 32)), Visibility.OWN),
     ),
     indexes=(),
     invariants=(check_cap_tables,),

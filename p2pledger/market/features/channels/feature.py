@@ -11,7 +11,7 @@ from p2pledger.market.feature import Feature, NotApplicable, View
 from p2pledger.market.features.channels import views
 from p2pledger.market.features.channels.rows import ChannelRow, name_in
 from p2pledger.market.features.channels.rules import MAX_CHANNELS, RULES
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.schema.fields import Account
 
@@ -36,7 +36,7 @@ CHANNELS: Final = Feature(
     rows=(ChannelRow,),
     rules=RULES,
     scheduled_tasks={},
-    views=(View("channels", views.channels, (Account("owner"),), Tells.OWN),),
+    views=(View("channels", views.channels, (Account("owner"),), Visibility.OWN),),
     indexes=(),
     invariants=(check_channels,),
     encumbrancers=_NO_UNITS,

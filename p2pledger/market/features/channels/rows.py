@@ -14,7 +14,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import ENTRY_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.market.channels import AppendEntry
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 @dataclass(frozen=True, slots=True)

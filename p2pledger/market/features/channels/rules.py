@@ -28,7 +28,7 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG, AppendEntry, CloseChannel, OpenChannel
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 MAX_CHANNELS: Final = 64
 """The limit on one party's channels."""

@@ -10,7 +10,7 @@ from p2pledger.market.features.confidential import legs, lifecycle, openings, or
 from p2pledger.market.features.confidential.invariants import check_pools
 from p2pledger.market.features.confidential.rows import NoteRow
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market import confidential as operations
 from p2pledger.primitives.schema.fields import AssetName, Reference
 
@@ -35,10 +35,10 @@ CONFIDENTIAL: Final = Feature(
     },
     scheduled_tasks={DueKind.CLEAR_POOL: lifecycle.clear_pool},
     views=(
-        View("pool", views.pool, (_ASSET,), Tells.PUBLIC),
-        View("pools", views.pools, (AssetName("after", optional=True),), Tells.PUBLIC),
-        View("notes", views.notes, (_ASSET, Reference("after", optional=True)), Tells.PUBLIC),
-        View("note", views.note, (_ASSET, Reference("note")), Tells.PUBLIC),
+        View("pool", views.pool, (_ASSET,), Visibility.PUBLIC),
+        View("pools", views.pools, (AssetName("after", optional=True),), Visibility.PUBLIC),
+        View("notes", views.notes, (_ASSET, Reference("after", optional=True)), Visibility.PUBLIC),
+        View("note", views.note, (_ASSET, Reference("note")), Visibility.PUBLIC),
     ),
     indexes=(),
     invariants=(check_pools,),

@@ -81,7 +81,7 @@ def require_tradable(books: Books, block: BlockContext, asset: bytes) -> None:
     applies.
     """
     if require_asset(books, asset).flags & _STOPPED:
-        instruments.judge(books, asset)
+        instruments.validate(books, asset)
         require_usable(books, asset)
         require_unfrozen(books, block, asset)
 

@@ -1,4 +1,4 @@
-"""A new contract as a ``Trade``."""
+"""A new contract as a ``TradeDescription``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.bonus_issues import bonus_gone_ex
 from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.parties import beneficial_owner_of
-from p2pledger.market.conditions.trades import Funding, Trade, TradeLeg, check_trade, ex_actions
+from p2pledger.market.conditions.trades import Funding, TradeDescription, TradeLeg, check_trade, ex_actions
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Event
 from p2pledger.market.contracts.terms import Terms
@@ -38,7 +38,7 @@ def admit_contract(
             if any(due_ms < action.record_ms for _, action in ex_actions(books, block, asset)):
                 raise Refused(Reason.BAD_CONTRACT, "ex-dividend, but due by the record date: use an instruction")
             sides = (other, by) if event.payoff > 0 else (by, other)
-            claims.judge(books, block, asset, beneficial_owner_of(books, sides[1]))
+            claims.validate(books, block, asset, beneficial_owner_of(books, sides[1]))
             legs.append(TradeLeg(*sides, asset, -(-abs(event.payoff) // unit_of(books, asset))))
-    check_trade(books, block, Trade(legs, dict.fromkeys((by, other), operation.code), Funding.ON_CREDIT))
+    check_trade(books, block, TradeDescription(legs, dict.fromkeys((by, other), operation.code), Funding.ON_CREDIT))
     count_usage(books, block, operation.id, legs)

@@ -37,9 +37,9 @@ from p2pledger.market.features.contracts.income import note_late_income, with_de
 from p2pledger.market.features.contracts.lateness import (
     advance_clocks,
     delay_ms,
+    grace_terms_of,
     is_at_fault,
     outage_ms,
-    patience_of,
     start_clocks,
     with_penalties,
 )
@@ -230,15 +230,13 @@ def _collect(books: Books, block: BlockContext, row: ContractRow, contract: Cont
     mark, unconverted = books.savepoint(), row.owed
     amounts, cost, is_assigned = with_proceeds(books, block, row, row.owed_to_by())
     row, calendar = row.owing(block, amounts), calendar_of(books, contract.terms)
-    patience = {
-        each.account: patience_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
+    grace = {
+        each.account: grace_terms_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
     }
     is_prepaid = _is_prepaid(books, row, contract)
-    charged = row.owing(block, with_penalties(books, row, contract.terms, patience))
+    charged = row.owing(block, with_penalties(books, row, contract.terms, grace))
     secured = [
-        each
-        for each in charged.owed
-        if is_prepaid or patience[each.payer].is_grace_over or has_matured(books, each.asset)
+        each for each in charged.owed if is_prepaid or grace[each.payer].is_grace_over or has_matured(books, each.asset)
     ]
     short, is_forbidden = _pay(books, block, charged, secured)
     if not short and not is_forbidden:
@@ -250,7 +248,7 @@ def _collect(books: Books, block: BlockContext, row: ContractRow, contract: Cont
     over = [
         each.account
         for each in row.clocks
-        if each.account in late and patience[each.account].is_over and not each.is_stopped
+        if each.account in late and grace[each.account].is_over and not each.is_stopped
     ]
     is_joint, retry_ms = block.has(Gate.PAYMENTS_SETTLE_JOINTLY), block.time_ms + RETRY_MS
     if over and is_joint and not require_contract(books, row.terms.id).owed:
@@ -299,14 +297,14 @@ def _end_early(
 def _settle(books: Books, block: BlockContext, row: ContractRow, contract: Contract) -> None:
     """Make the open payments up to rules version 4, where both sides share the calendar's clock. See ``_collect``."""
     reference = row.terms.id
-    patience = patience_of(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(block.time_ms))
-    owed = tuple([Owed.of(block, each.asset, each.payer, patience.with_penalty(each.amount)) for each in row.owed])
+    grace = grace_terms_of(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(block.time_ms))
+    owed = tuple([Owed.of(block, each.asset, each.payer, grace.with_penalty(each.amount)) for each in row.owed])
     margin, charged = books.row(MarginRow, MarginRow.key(reference)), replace(row, owed=owed)
-    is_secured = patience.is_grace_over or _is_prepaid(books, row, contract)
+    is_secured = grace.is_grace_over or _is_prepaid(books, row, contract)
     short, is_forbidden = _pay(books, block, charged, owed if is_secured else ())
     if not short and not is_forbidden:
         _wait(books, block, reference, row, contract)
-    elif is_forbidden or not patience.is_over:
+    elif is_forbidden or not grace.is_over:
         wake(books, reference, replace(row, status=ContractStatus.LATE), block.time_ms + RETRY_MS)
     elif len(short) > 1:
         end(books, block, reference, row, ContractStatus.DISSOLVED, 0)

@@ -29,7 +29,7 @@ from p2pledger.market.features.contracts.rows import (
 )
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -43,13 +43,13 @@ CONTRACTS: Final = Feature(
     rules={**rules.RULES, **margin.RULES},
     scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
     views=(
-        View("contracts", views.contracts, (Account("party"),), Tells.OWN),
-        View("contracts_page", views.contracts_page, (Account("party"), CURSOR), Tells.OWN),
-        View("contract", views.contract, (Reference("contract"),), Tells.OWN),
-        View("contracts_with_progress", views.contracts, (Account("party"),), Tells.OWN),
-        View("contract_with_progress", views.contract, (Reference("contract"),), Tells.OWN),
-        View("contract_texts", views.contract_texts, (Reference("contract"),), Tells.OWN),
-        View("published_values", published_values, (Account("publisher"), Text("name", 0, 64), CURSOR), Tells.OWN),
+        View("contracts", views.contracts, (Account("party"),), Visibility.OWN),
+        View("contracts_page", views.contracts_page, (Account("party"), CURSOR), Visibility.OWN),
+        View("contract", views.contract, (Reference("contract"),), Visibility.OWN),
+        View("contracts_with_progress", views.contracts, (Account("party"),), Visibility.OWN),
+        View("contract_with_progress", views.contract, (Reference("contract"),), Visibility.OWN),
+        View("contract_texts", views.contract_texts, (Reference("contract"),), Visibility.OWN),
+        View("published_values", published_values, (Account("publisher"), Text("name", 0, 64), CURSOR), Visibility.OWN),
     ),
     indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS, *indexes.BY_ASSET),
     invariants=(check_contracts,),

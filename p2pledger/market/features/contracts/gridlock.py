@@ -23,7 +23,7 @@ from p2pledger.market.conditions.gridlock import Candidates, DueStep, covered_st
 from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.features.contracts.income import note_late_income
-from p2pledger.market.features.contracts.lateness import is_blocked, patience_of, with_penalties
+from p2pledger.market.features.contracts.lateness import grace_terms_of, is_blocked, with_penalties
 from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, LateReceipt, require_contract, wake
 from p2pledger.market.features.contracts.terms import calendar_of
@@ -105,8 +105,8 @@ def _is_plain(books: Books, row: ContractRow) -> bool:
 def _charged(books: Books, block: BlockContext, row: ContractRow) -> ContractRow:
     terms = row.decoded_terms()
     calendar = calendar_of(books, terms)
-    patience = {each.account: patience_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
-    return row.owing(block, with_penalties(books, row, terms, patience))
+    grace = {each.account: grace_terms_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
+    return row.owing(block, with_penalties(books, row, terms, grace))
 
 
 def _make(books: Books, block: BlockContext, movements: list[Movement]) -> None:

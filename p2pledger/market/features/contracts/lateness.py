@@ -46,7 +46,7 @@ _YEAR_DAYS: Final = 365
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class GraceTerms:
     """The consequences of a late payment on one day."""
 
     is_grace_over: bool
@@ -58,15 +58,15 @@ class Patience:
         return amount + amount * self.penalty // ONE
 
 
-def patience_of(terms: Terms, owed_at: int, today: int) -> Patience:
+def grace_terms_of(terms: Terms, owed_at: int, today: int) -> GraceTerms:
     grace = end_of(owed_at, terms.gracePeriod)
     last = end_of(grace, terms.delinquencyPeriod)
     days_late = max(0, today - day_of(grace))
     penalty = max(0, terms.delinquencyRate) * days_late // _YEAR_DAYS
-    return Patience(today >= day_of(grace), today >= day_of(last), penalty)
+    return GraceTerms(today >= day_of(grace), today >= day_of(last), penalty)
 
 
-def with_penalties(books: Books, row: ContractRow, terms: Terms, patience: Mapping[bytes, Patience]) -> Counter[bytes]:
+def with_penalties(books: Books, row: ContractRow, terms: Terms, grace: Mapping[bytes, GraceTerms]) -> Counter[bytes]:
     """Return the open payments with each payer's penalty, signed as in ``ContractRow.owed_to_by``.
 
     The seller under a forward pays in money, on the agreed price of the late units. Other arrears bear it in kind,
@@ -76,7 +76,7 @@ def with_penalties(books: Books, row: ContractRow, terms: Terms, patience: Mappi
     if terms.contractType == "FXOUT" and terms.delivers_both_legs:
         legs = {asset_id(terms.currency): terms.notionalPrincipal, asset_id(terms.currency2): terms.notionalPrincipal2}
     for each in row.owed:
-        sign, penalty = -1 if each.payer == row.terms.by else 1, patience[each.payer].penalty
+        sign, penalty = -1 if each.payer == row.terms.by else 1, grace[each.payer].penalty
         if not penalty:
             continue
         monies = [asset for asset in legs if require_asset(books, asset).kind is AssetKind.MONEY]
@@ -99,7 +99,7 @@ def is_at_fault(books: Books, block: BlockContext, movement: Movement, refusal: 
     if not block.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return is_short(books, asset, refusal)
     try:
-        holders.judge_receipt(books, block, movement)
+        holders.validate_receipt(books, block, movement)
     except Refused:
         return False
     return refusal.reason in _SHORT and not is_blocked(books, asset)

@@ -40,8 +40,8 @@ from p2pledger.market.features.contracts import legacy_margin
 from p2pledger.market.features.contracts.close_out import valuation_of, value_of, wind_up
 from p2pledger.market.features.contracts.collateral import collateral_of, give_back, is_short_of_margin
 from p2pledger.market.features.contracts.lateness import (
+    grace_terms_of,
     lost_by_calls_ms,
-    patience_of,
     with_penalties,
 )
 from p2pledger.market.features.contracts.rows import (
@@ -66,7 +66,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class AgreeMarginRule:
@@ -199,8 +199,8 @@ def _with_penalties(books: Books, block: BlockContext, row: ContractRow, contrac
     if not row.owed or not row.clocks:
         return row
     terms, calendar = contract.terms, calendar_of(books, contract.terms)
-    patience = {each.account: patience_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
-    return row.owing(block, with_penalties(books, row, terms, patience))
+    grace = {each.account: grace_terms_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
+    return row.owing(block, with_penalties(books, row, terms, grace))
 
 
 def note_pledge(books: Books, block: BlockContext, row: ContractRow, account: bytes, asset: bytes, units: int) -> None:

@@ -30,7 +30,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.values import PublishedValues, SupersededLine, ValueLine
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 
 _MAX_CORRECTIONS: Final = 8

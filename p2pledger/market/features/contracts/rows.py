@@ -37,7 +37,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.rates import NO_RATE
 
 

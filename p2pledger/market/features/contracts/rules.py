@@ -29,12 +29,12 @@ from p2pledger.market.features.contracts.rows import (
 )
 from p2pledger.market.features.contracts.terms import (
     calendar_of,
-    judging_terms,
     named_assets,
     recorded_time,
     require_few_events,
     require_runs,
     running,
+    validating_terms,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -53,7 +53,7 @@ from p2pledger.primitives.market.contracts import (
 from p2pledger.primitives.market.repeats import mirror_id
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _TYPES: Final = frozenset(
     {"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "FXOUT", "OPTNS", "FUTUR", "SWPPV", "SWAPS", "CAPFL"}
@@ -62,7 +62,7 @@ _TYPES: Final = frozenset(
 
 The types for collateral, cash and shares are left out: the ledger has pledges and plain holdings for these.
 """
-_MOST_PLEDGES: Final = 16
+_MAX_PLEDGES: Final = 16
 """The limit on pledges of both sides together, since all of them move when a contract ends."""
 
 
@@ -103,7 +103,7 @@ class AgreeContractRule:
         if books.row(ContractRow, ContractRow.key(operation.id)) is not None:
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, operation.id)
-        with judging_terms():
+        with validating_terms():
             terms = Terms.decode(operation.terms, block.rules_version)
             if block.has(Gate.CONTRACTS_AGREED_ONCE) and (mirror := mirror_id(operation)):
                 if books.row(ContractRow, ContractRow.key(mirror)) is not None:
@@ -155,13 +155,13 @@ class SecureContractRule:
         permissions.require(books, block, account, operation.code, asset=asset, amount=amount)
         _require_side(row, account)
         pledged = {(owner, each) for owner, each, _ in pledges_of(books, identifier)}
-        if len(pledged | {(account, asset)}) > _MOST_PLEDGES:
-            raise _refused(f"more than {_MOST_PLEDGES} assets are pledged")
+        if len(pledged | {(account, asset)}) > _MAX_PLEDGES:
+            raise _refused(f"more than {_MAX_PLEDGES} assets are pledged")
         # The secured side may receive the collateral automatically, so it must be eligible to hold it.
         spot, key, judged = Spot(Bucket.PLEDGED, identifier), Pledged.key(identifier, account, asset), amount
         if (books.row(Pledged, key) or Pledged()).is_outturn:  # It ends that exemption, so the outturns must pass too.
             judged += amount_in(books, asset, account, spot)
-        holders.judge(books, block, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
+        holders.validate(books, block, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
         move(books, block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
         books.put(Pledged, key, Pledged())
         if block.has(Gate.MARGIN_CALLS):

@@ -46,7 +46,7 @@ _COST: Final = 8
 """The base cost of a contract's task, counted in settled legs. Each run computes the contract's schedule again."""
 _EVENTS_OF_COST: Final = 16
 """The number of events in a contract's schedule that add the cost of one settled leg to its task."""
-_MOST_EVENTS: Final = 1_000
+_MAX_EVENTS: Final = 1_000
 _MAX_REOPENED_DAYS: Final = 10
 """The limit on consecutive days that are assumed to be former holidays when an old schedule is reconstructed.
 
@@ -107,7 +107,7 @@ def running(
     calendar = calendar_of(books, terms)
     events = (Unplanned(exercised, "XD"),) if exercised else ()
     source = ConvertedPrices if Gate.PRICES_HAVE_CURRENCIES.applies(rules_version) else Published
-    told = source(
+    reported = source(
         events=events,
         books=books,
         publishers=agreed.publishers,
@@ -116,7 +116,7 @@ def running(
         money=terms.currency,
     )
     if calendar is NO_CALENDAR:
-        return contract_of(terms, told, rules_version=rules_version, select=select)
+        return contract_of(terms, reported, rules_version=rules_version, select=select)
     if is_former:
         calendar = former_calendar(books, calendar.name) or calendar
     last_day = last // DAY
@@ -124,7 +124,7 @@ def running(
     def is_open(day: int) -> bool:
         return day == last_day or (not last_day < day <= last_day + closed_days and calendar.is_business_day(day))
 
-    return contract_of(terms, told, 0, is_open, rules_version, select)
+    return contract_of(terms, reported, 0, is_open, rules_version, select)
 
 
 def resumed(
@@ -296,7 +296,7 @@ def faults_of_terms(block: BlockContext) -> tuple[type[Exception], ...]:
 
 
 @contextmanager
-def judging_terms() -> Iterator[None]:
+def validating_terms() -> Iterator[None]:
     """Turn any error in evaluating terms inside this block into the refusal ``bad_contract``."""
     try:
         yield
@@ -318,8 +318,8 @@ def require_few_events(terms: Terms) -> None:
         raise Refused(Reason.BAD_CONTRACT, "maturityDate is missing")
     for cycle in cycles:
         count = (max(moments) - min(moments)) // (DAY * (cycle.days or 28 * cycle.months))
-        if count > _MOST_EVENTS:
-            raise Refused(Reason.BAD_CONTRACT, f"{count:,} events are more than {_MOST_EVENTS:,}")
+        if count > _MAX_EVENTS:
+            raise Refused(Reason.BAD_CONTRACT, f"{count:,} events are more than {_MAX_EVENTS:,}")
     for each in terms.contractStructure:
         if each.terms is not None:
             require_few_events(each.terms)
@@ -340,11 +340,13 @@ class _Tried(Observed):
 
 def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract: Contract) -> list[Event]:
     """Refuse a contract that cannot run to its end in a trial with stand-in prices and rates. Return its events."""
-    if len(contract.agenda) > _MOST_EVENTS:
-        raise Refused(Reason.BAD_CONTRACT, f"{len(contract.agenda):,} events are more than {_MOST_EVENTS:,}")
-    told = _Tried()
+    if len(contract.agenda) > _MAX_EVENTS:
+        raise Refused(Reason.BAD_CONTRACT, f"{len(contract.agenda):,} events are more than {_MAX_EVENTS:,}")
+    reported = _Tried()
     calendar = calendar_of(books, contract.terms)
-    tried = contract_of(contract.terms, told, is_open=calendar.is_business_day, rules_version=contract.rules_version)
+    tried = contract_of(
+        contract.terms, reported, is_open=calendar.is_business_day, rules_version=contract.rules_version
+    )
     # Receipts must be equal on all nodes, but the order of sets and Python's Unicode tables may differ.
     events = tried.project()
     for currency in sorted({event.currency for event in events}):
@@ -352,9 +354,9 @@ def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract:
             raise Refused(Reason.BAD_CONTRACT, "a currency is no asset such as CNY@ICBC")
         require_asset(books, asset_id(currency))
         require_unrestricted(books, asset_id(currency), "contract")
-    if told.asked and not operation.publishers:
-        raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {told.asked[0]}")
-    if (limit_day := needed(books).limit_day) and any(moment // DAY < limit_day for moment in told.moments_asked):
+    if reported.asked and not operation.publishers:
+        raise Refused(Reason.BAD_CONTRACT, f"it names no publisher of {reported.asked[0]}")
+    if (limit_day := needed(books).limit_day) and any(moment // DAY < limit_day for moment in reported.moments_asked):
         raise Refused(Reason.BAD_CONTRACT, f"statusDate: values before {day_text(limit_day)} may have retired")
     if contract.has(Gate.CONTRACT_TERMS_APPLY):
         _require_applied(contract)

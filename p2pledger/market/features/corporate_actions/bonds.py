@@ -47,7 +47,6 @@ from p2pledger.market.features.contracts.terms import (
     cost_of,
     faults_of_terms,
     fix_next,
-    judging_terms,
     next_ms,
     recorded_progress,
     recorded_rules,
@@ -57,6 +56,7 @@ from p2pledger.market.features.contracts.terms import (
     resumed,
     running,
     unit_of,
+    validating_terms,
 )
 from p2pledger.market.features.corporate_actions import servicing
 from p2pledger.market.features.corporate_actions.event_order import timer_key
@@ -70,7 +70,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, ServiceBond
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.schemas import Operation, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 _PAYMENTS: Final = {"IP": ActionKind.INTEREST, "PR": ActionKind.AMORTISATION, "MD": ActionKind.REDEMPTION}
@@ -140,7 +140,7 @@ class ServiceBondRule:
         for publisher in operation.publishers:
             require_account(books, publisher)
         servicing.require_redeemable(books, asset)
-        with judging_terms():
+        with validating_terms():
             first = _require_sound(books, operation, block).beginning()
             state = first.encode()
             progress = recorded_progress(resumed(books, block, operation, first, b"", block.rules_version), first)

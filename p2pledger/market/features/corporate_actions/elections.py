@@ -12,7 +12,7 @@ from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import beneficial_owner_of, holder_of
 from p2pledger.market.conditions.reorganisations import Change
-from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Trade, TradeLeg, check_trade
+from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, TradeDescription, TradeLeg, check_trade
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Booking, Position, pay_credits
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
@@ -91,12 +91,14 @@ def _elect(books: Books, block: BlockContext, change: Change, operation: Elect, 
             )
             require_movable(books, block, credit, has_prior_right=has_prior_right)
         else:
-            holders.judge(books, block, asset, beneficial_owner_of(books, account), amount, holder_of(books, terms.by))
+            holders.validate(
+                books, block, asset, beneficial_owner_of(books, account), amount, holder_of(books, terms.by)
+            )
         holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
     row = Election(terms.id, account, operation.option, units, paid)
     legs = [TradeLeg(account, UNKNOWN_COUNTERPARTY, *each) for each in _deposits(terms, row)]
     legs += [TradeLeg(UNKNOWN_COUNTERPARTY, account, *each) for each in outturn.items()]
-    check_trade(books, block, Trade(legs, {account: operation.code}))
+    check_trade(books, block, TradeDescription(legs, {account: operation.code}))
     spot = election_spot(row)
     for asset, amount in _deposits(terms, row):
         route, purpose = (account, FREE_SPOT, account, spot), Purpose(row, terms.id)

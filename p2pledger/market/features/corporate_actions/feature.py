@@ -61,7 +61,7 @@ from p2pledger.market.features.corporate_actions.retention import RETENTIONS
 from p2pledger.market.features.corporate_actions.split_bonds import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind, Postponed, PostponedFor
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
@@ -115,18 +115,18 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
             DueKind.BOND: bonds.service_bond,
         },
         views=(
-            View("actions", views.actions, (AssetName("asset"),), Tells.PUBLIC),
-            View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Tells.PUBLIC),
+            View("actions", views.actions, (AssetName("asset"),), Visibility.PUBLIC),
+            View("actions_page", views.actions_page, (AssetName("asset"), CURSOR), Visibility.PUBLIC),
             View(
                 "reorganisation",
                 reorganisation_views.reorganisation,
                 (Reference("action"),),
-                Tells.PUBLIC,
+                Visibility.PUBLIC,
                 facts=texts_of,
             ),
-            View("outturns", forecast_outturns.outturns, (Account("party"), CURSOR), Tells.OWN),
-            View("income", views.income, (Account("party"),), Tells.OWN),
-            View("income_page", views.income_page, (Account("party"), CURSOR), Tells.OWN),
+            View("outturns", forecast_outturns.outturns, (Account("party"), CURSOR), Visibility.OWN),
+            View("income", views.income, (Account("party"),), Visibility.OWN),
+            View("income_page", views.income_page, (Account("party"), CURSOR), Visibility.OWN),
         ),
         indexes=(indexes.WAITING_BONDS,),
         invariants=(check_actions, check_reorganisations),

@@ -18,7 +18,7 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.late_seizures import seizures_in
 from p2pledger.market.conditions.own_accounts import is_own_account
 from p2pledger.market.conditions.parties import (
-    MOST_ACCOUNTS,
+    MAX_ACCOUNTS,
     holder_of,
     live_accounts_of,
     sub_accounts_of,
@@ -41,7 +41,7 @@ def exclude_own_units(books: Books, block: BlockContext, identifier: bytes, row:
     if terms.kind.has_ex_date and block.has(Gate.OWN_UNITS_NEED_NO_FUNDING):
         company = holder_of(books, terms.by)
         accounts += [*live_accounts_of(books, company), *sub_accounts_of(books, company)]
-        accounts += (key[:32] for key in islice(key_parts(books.state, SHARES, company, b""), MOST_ACCOUNTS))
+        accounts += (key[:32] for key in islice(key_parts(books.state, SHARES, company, b""), MAX_ACCOUNTS))
         for account in dict.fromkeys(accounts):
             if is_omnibus(books, account):
                 row = _exclude_pooled(books, identifier, row, account, company)

@@ -59,7 +59,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     require_reorganisation,
 )
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
-from p2pledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_days
+from p2pledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_dates
 from p2pledger.market.features.netting.reorganisation import is_in_cycle
 from p2pledger.market.features.orders.shares import finish_seizures
 from p2pledger.market.holdings.due import DueItem, DueKind, schedule, unschedule
@@ -87,13 +87,15 @@ def end_record_dates(books: Books, block: BlockContext) -> int:
     if books.is_empty(RecordDay.table):  # Every block comes here, and one scan is cheaper than three.
         return 0
     if not block.has(Gate.PAGED_RECORD_DATES):
-        pay_out_before_record_days(books, block)
+        pay_out_before_record_dates(books, block)
     elif is_record_date_overdue(books, block) and not _finish_movements(books, block):
         return 0
-    return end_record_days(books, block, MAX_STEPS if block.has(Gate.PAGED_RECORD_DATES) else U64_MAX, _put_off)
+    return end_passed_record_dates(books, block, MAX_STEPS if block.has(Gate.PAGED_RECORD_DATES) else U64_MAX, _put_off)
 
 
-def end_record_days(books: Books, block: BlockContext, budget: int = U64_MAX, put_off: _PutOff | None = None) -> int:
+def end_passed_record_dates(
+    books: Books, block: BlockContext, budget: int = U64_MAX, put_off: _PutOff | None = None
+) -> int:
     """Process the expired timers until ``budget`` is spent, and return the cost.
 
     Before rules version 6, ``put_off`` may postpone a reorganisation's record date instead, and returns whether it did.

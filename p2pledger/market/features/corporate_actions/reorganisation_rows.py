@@ -14,7 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 
 
 class Step(IntEnum):

@@ -127,7 +127,7 @@ def announce_reorganisation(
     if terms.kind is ReorganisationKind.EXERCISE and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         _require(not resumes_after(books, record_ms), "trades that an outage delayed settle after this deadline")
     if terms.kind is ReorganisationKind.TENDER:
-        holders.judge(books, block, asset, holder_of(books, terms.by), terms.units or 1)
+        holders.validate(books, block, asset, holder_of(books, terms.by), terms.units or 1)
     for each in securities_of(books, terms):
         involve(books, each, identifier, record_ms, is_last=each == asset and terms.is_mandatory, supersedes=supersedes)
     days = terms.record_day, terms.record_day

@@ -264,7 +264,9 @@ def _require_may_buy(books: Books, block: BlockContext, row: Reorganisation) -> 
     terms, tendered = row.terms, sum(row.elected)
     offeror, issuer = (holder_of(books, each) for each in (terms.by, require_asset(books, terms.asset).issuer))
     if accepted := min(terms.units or tendered, tendered):
-        holders.judge(books, block, terms.asset, offeror, accepted, issuer)  # With a giver, the supply stays the same.
+        holders.validate(
+            books, block, terms.asset, offeror, accepted, issuer
+        )  # With a deliverer, the supply stays the same.
 
 
 _STEPS: Final[Mapping[Step, Callable[[Books, BlockContext, Reorganisation], Progress]]] = {

@@ -109,14 +109,14 @@ from p2pledger.primitives.market.actions import (
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 GRACE_MS: Final = 30 * DAY_MS
 """How long after the payment time an underfunded action waits for the issuer's money."""
 _PIECE: Final = 128
 """The number of holders that one run of a scheduled task processes."""
-_MOST_AT_ONCE: Final = 64
+_MAX_AT_ONCE: Final = 64
 """The maximum number of open corporate actions of one asset: each movement may have to write to all of them."""
 
 
@@ -154,7 +154,7 @@ def _has_other_redemption(books: Books, terms: AnnounceAction) -> bool:
 
 def has_room(books: Books, asset: bytes) -> bool:
     """Return whether one more action of the asset may be open."""
-    return len(open_actions_of(books, asset)) < _MOST_AT_ONCE
+    return len(open_actions_of(books, asset)) < _MAX_AT_ONCE
 
 
 def row_of(terms: AnnounceAction, calendar: CalendarRow) -> ActionRow:
@@ -176,7 +176,7 @@ def announce(books: Books, row: ActionRow) -> None:
 
 def _withdraw(books: Books, block: BlockContext, identifier: bytes, row: ActionRow, operation: int) -> None:
     """End an action whose record date has not ended."""
-    _forget_record_day(books, identifier, row)
+    _forget_record_date(books, identifier, row)
     if row.terms.kind is ActionKind.REORGANISATION:
         withdraw_reorganisation(books, block, identifier, row)
     else:
@@ -244,11 +244,11 @@ class AnnounceActionRule:
             _require_redemption(books, operation)
         if before is None:
             if not has_room(books, asset):
-                raise Refused(Reason.BAD_ACTION, rule=f"{_MOST_AT_ONCE} others of the asset are open")
+                raise Refused(Reason.BAD_ACTION, rule=f"{_MAX_AT_ONCE} others of the asset are open")
         else:
             if asset != before.terms.asset or (before.paid_in and operation.money != before.terms.money):
                 raise Refused(Reason.BAD_ACTION, rule="another asset, or other money than was paid in")
-            _forget_record_day(books, identifier, before)
+            _forget_record_date(books, identifier, before)
             row = replace(row, paid_in=before.paid_in, is_drawn=before.is_drawn)
             _release_rights(books, before.terms)
         if operation.kind is ActionKind.RIGHTS:
@@ -321,7 +321,7 @@ def _require_announced(row: ActionRow) -> None:
         raise Refused(Reason.ACTION_CLOSED, rule=f"it is {row.status.name.lower()}")
 
 
-def _forget_record_day(books: Books, identifier: bytes, row: ActionRow) -> None:
+def _forget_record_date(books: Books, identifier: bytes, row: ActionRow) -> None:
     books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), identifier), None)
     unschedule(books, row.record_ms, DueKind.RECORD_DATE, identifier)
     unschedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)

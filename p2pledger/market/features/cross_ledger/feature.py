@@ -12,11 +12,11 @@ from p2pledger.market.features.cross_ledger.indexes import TRADES_BY_ASSET
 from p2pledger.market.features.cross_ledger.invariants import check_cross_ledger
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market import cross_ledger as operations
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Account, Blob, Digest, Reference
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 
 CROSS_LEDGER: Final = Feature(
     name="cross_ledger",
@@ -42,13 +42,18 @@ CROSS_LEDGER: Final = Feature(
     },
     scheduled_tasks={DueKind.FINISH_CROSS_TRADE: units.finish_trade, DueKind.FORGET_REFUSAL: voting.forget_refusal},
     views=(
-        View("ledger_links", views.ledger_links, (), Tells.PUBLIC),
+        View("ledger_links", views.ledger_links, (), Visibility.PUBLIC),
         View(
-            "awaited_votes", views.awaited_votes, (Digest("ledger"), Blob("after", 0, views.CURSOR_BYTES)), Tells.PUBLIC
+            "awaited_votes",
+            views.awaited_votes,
+            (Digest("ledger"), Blob("after", 0, views.CURSOR_BYTES)),
+            Visibility.PUBLIC,
         ),
-        View("trade_votes", views.trade_votes, (ListOf("trades", Reference("trade"), 0, PAGE),), Tells.NAMED),
-        View("cross_trade", views.cross_trade, (Reference("trade"),), Tells.OWN),
-        View("cross_trades", views.cross_trades, (Account("party", optional=True), Blob("after", 0, 32)), Tells.OWN),
+        View("trade_votes", views.trade_votes, (ListOf("trades", Reference("trade"), 0, PAGE),), Visibility.NAMED),
+        View("cross_trade", views.cross_trade, (Reference("trade"),), Visibility.OWN),
+        View(
+            "cross_trades", views.cross_trades, (Account("party", optional=True), Blob("after", 0, 32)), Visibility.OWN
+        ),
     ),
     indexes=(TRADES_BY_ASSET,),
     invariants=(check_cross_ledger,),

@@ -30,7 +30,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, RelayValidators, RelayVotes, ReportFork
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class _Unsigned:

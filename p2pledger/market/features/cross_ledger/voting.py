@@ -35,7 +35,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.retired import remember
-from p2pledger.market.conditions.trades import Trade, TradeLeg, check_trade, ex_actions
+from p2pledger.market.conditions.trades import TradeDescription, TradeLeg, check_trade, ex_actions
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.cross_ledger.light_client import accept_header, proved_row, require_live
 from p2pledger.market.features.cross_ledger.packing import VOTE_ROWS
@@ -43,7 +43,7 @@ from p2pledger.market.features.cross_ledger.units import reserve, spot_of, trust
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.move import ask_guards, move
+from p2pledger.market.move import move, validate_with_guards
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.cross_ledger import (
     MAX_TERM_MS,
@@ -149,10 +149,12 @@ def _set_aside(
         # The receiver signs nothing here, so it cannot be made to owe the dividend.
         raise Refused(Reason.BAD_TRADE, "ex-dividend: earmark after the record date")
     consents = dict.fromkeys((deliverer, receiver), code)  # The receiver agrees on the other ledger.
-    check_trade(books, block, Trade([TradeLeg(deliverer, receiver, asset, amount)], consents))
+    check_trade(books, block, TradeDescription([TradeLeg(deliverer, receiver, asset, amount)], consents))
     spot = spot_of(trade, number)
     move(books, block, Movement(asset, deliverer, FREE_SPOT, deliverer, spot, amount, Cause.OWNER, code))
-    ask_guards(books, block, Movement(asset, deliverer, spot, receiver, FREE_SPOT, amount, Cause.OWNER, code), receiver)
+    validate_with_guards(
+        books, block, Movement(asset, deliverer, spot, receiver, FREE_SPOT, amount, Cause.OWNER, code), receiver
+    )
     if (limit := trust_limit(books, receiver, asset)) is not None:
         require_within(books, *limit, amount)
     return reserve(books, others, number, receiver, asset, amount, block.time_ms)

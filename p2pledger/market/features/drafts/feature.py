@@ -19,7 +19,7 @@ from p2pledger.market.features.drafts.reorganisation import FOLLOWERS
 from p2pledger.market.features.drafts.stamps import SettledDraft
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -42,9 +42,12 @@ def declare_drafts(
         rules=rules.rules(catalogue.must_sign, observer),
         scheduled_tasks={DueKind.DRAFT_EXPIRY: rules.expire_draft},
         views=(
-            View("posted_draft", views.posted_draft, (Reference("draft"),), Tells.OWN),
+            View("posted_draft", views.posted_draft, (Reference("draft"),), Visibility.OWN),
             View(
-                "posted_drafts", views.posted_drafts, (Account("party"), Reference("after", optional=True)), Tells.OWN
+                "posted_drafts",
+                views.posted_drafts,
+                (Account("party"), Reference("after", optional=True)),
+                Visibility.OWN,
             ),
         ),
         indexes=(OPEN_DRAFTS,),

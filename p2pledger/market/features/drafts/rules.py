@@ -44,18 +44,18 @@ from p2pledger.primitives.market.drafts import (
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.schemas import Operation, since
 from p2pledger.primitives.text.dates import DAY_MS
 
-MOST_OPEN: Final = 256
+MAX_OPEN: Final = 256
 """The limit on open drafts that one party has posted.
 
 There is no limit on the drafts that a party is asked to sign, because a stranger could exhaust it.
 """
 KEPT_MS: Final = 7 * DAY_MS
 """How long the outcome of a draft is kept after its deadline."""
-_MOST_DAYS: Final = 30
-_MOST_ASKED: Final = 16
+_MAX_DAYS: Final = 30
+_MAX_ASKED: Final = 16
 
 _MustSign = Callable[[Books, Operation], Iterable[bytes]]
 
@@ -210,11 +210,13 @@ class PostDraftRule:
         require_unsettled(books, operations)
         if stamp := _stamp_with_key_of(books, operations, (by,)):
             require_free_key(books, block, by, stamp.salt, stamp.made_ms)
-        asked = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
-        if not 1 <= len(asked) <= _MOST_ASKED:
-            raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
+        requested = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
+        if not 1 <= len(requested) <= _MAX_ASKED:
+            raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MAX_ASKED} accounts")
         party, codes = holder_of(books, by), tuple([each.code for each in operations])
-        row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
+        row = DraftRow(
+            by, party, operation.salt, operation.operations, codes, expires_ms, requested, (0,) * len(requested)
+        )
         if block.has(Gate.PRICES_KEEP_THEIR_DATE):
             row = replace(row, posted_ms=block.time_ms)
         for converting in converting_assets(books):
@@ -232,8 +234,8 @@ class PostDraftRule:
 def require_deadline(expires_ms: int, block: BlockContext) -> None:
     if expires_ms < block.time_ms:
         raise Refused(Reason.BAD_DRAFT, "the deadline has passed by the ledger's clock")
-    if expires_ms > block.time_ms + _MOST_DAYS * DAY_MS:
-        raise Refused(Reason.BAD_DRAFT, f"the deadline is more than {_MOST_DAYS} days ahead")
+    if expires_ms > block.time_ms + _MAX_DAYS * DAY_MS:
+        raise Refused(Reason.BAD_DRAFT, f"the deadline is more than {_MAX_DAYS} days ahead")
 
 
 def decode_drafted(
@@ -402,8 +404,8 @@ def _end(books: Books, block: BlockContext, identifier: bytes, row: DraftRow) ->
 def _count(books: Books, party: bytes, change: int) -> None:
     row = books.row(OpenDrafts, OpenDrafts.key(party))
     count = change + (0 if row is None else row.count)
-    if count > MOST_OPEN:
-        raise Refused(Reason.BAD_DRAFT, f"a party has at most {MOST_OPEN} open drafts")
+    if count > MAX_OPEN:
+        raise Refused(Reason.BAD_DRAFT, f"a party has at most {MAX_OPEN} open drafts")
     books.put(OpenDrafts, OpenDrafts.key(party), OpenDrafts(count) if count else None)
 
 

@@ -31,7 +31,7 @@ from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import STAMP_LIFETIME_DAYS, ExecuteDraft, StampDraft, encode_operations
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 

@@ -24,7 +24,7 @@ from p2pledger.primitives.text.display import escape_invisible
 _PAGE_BYTES: Final = 262_144
 _LINE_BYTES: Final = 1_024
 """The estimated size in bytes of one draft in a response, without its operations."""
-_MOST_NAMED: Final = 3
+_MAX_NAMED: Final = 3
 _OPENING_CODES: Final = (Open.code, Open.code, Issue.code)
 NOTICE_MS: Final = 3 * DAY_MS
 """How long after its deadline a failed draft or approval request is listed. No operation dismisses the task."""
@@ -92,14 +92,14 @@ def _signing_text(read: Reading, row: DraftRow) -> str:
     text += _operations_text(row)
     if Instruct.code in row.codes:  # The feature bookings describes trades.
         return text
-    terms = (terms_text(read, each) for each in without_stamp(map(decode_operation, row.operations[:_MOST_NAMED])))
+    terms = (terms_text(read, each) for each in without_stamp(map(decode_operation, row.operations[:_MAX_NAMED])))
     return f"{text} ({'; '.join(terms)})"
 
 
 def _operations_text(row: DraftRow) -> str:
     if row.codes == _OPENING_CODES and not row.operations:  # An ended draft keeps only its codes.
         return "issue of an opening holding"
-    return ", ".join(_about(row)[:_MOST_NAMED]) + (", ..." if len(_about(row)) > _MOST_NAMED else "")
+    return ", ".join(_about(row)[:_MAX_NAMED]) + (", ..." if len(_about(row)) > _MAX_NAMED else "")
 
 
 def _about(row: DraftRow) -> tuple[str, ...]:

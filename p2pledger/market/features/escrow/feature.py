@@ -23,7 +23,7 @@ from p2pledger.market.features.escrow.retention import RETENTIONS
 from p2pledger.market.features.escrow.rules import RULES, EscrowRow, expire_escrow, pass_on
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Reference
 
@@ -42,8 +42,8 @@ def declare_escrow(catalogue: Catalogue) -> Feature:
         rules=RULES,
         scheduled_tasks={DueKind.ESCROW_EXPIRY: expire_escrow},
         views=(
-            View("hash_lock", views.hash_lock, (Reference("escrow"),), Tells.OWN),
-            View("hash_lock_conditions", views.hash_lock_conditions, (Reference("escrow"),), Tells.OWN),
+            View("hash_lock", views.hash_lock, (Reference("escrow"),), Visibility.OWN),
+            View("hash_lock_conditions", views.hash_lock_conditions, (Reference("escrow"),), Visibility.OWN),
         ),
         indexes=(indexes.OPEN_ESCROWS, indexes.FULFILLED_ESCROWS, indexes.ESCROWS_BY_ASSET),
         invariants=(partial(check_encumbrances, catalogue),),

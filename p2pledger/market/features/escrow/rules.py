@@ -46,7 +46,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop, stopped_ms
-from p2pledger.market.move import ask_guards, move
+from p2pledger.market.move import move, validate_with_guards
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -54,7 +54,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, SchemaRecord, since
+from p2pledger.primitives.schema.schemas import Operation, SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 _RETRY_MS: Final = 3_600_000
@@ -223,7 +223,7 @@ def _require_receivable(books: Books, block: BlockContext, operation: OpenEscrow
     asset, amount, beneficiary = operation.asset, operation.amount, operation.beneficiary
     _require_permissions(books, block, beneficiary, [(asset, amount)])
     route = operation.account, Spot(Bucket.ESCROWED, operation.id), beneficiary, FREE_SPOT
-    ask_guards(books, block, Movement(asset, *route, amount, Cause.OWNER, FulfilEscrow.code), beneficiary)
+    validate_with_guards(books, block, Movement(asset, *route, amount, Cause.OWNER, FulfilEscrow.code), beneficiary)
 
 
 def _require_sound(operation: OpenEscrow, block: BlockContext) -> None:

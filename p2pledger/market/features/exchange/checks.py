@@ -9,7 +9,7 @@ from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.trades import (
     UNKNOWN_COUNTERPARTY,
-    Trade,
+    TradeDescription,
     check_trade,
     require_current_price,
     sale_legs,
@@ -19,7 +19,7 @@ from p2pledger.market.features.exchange.rows import BookRow, Trader, TradingOrde
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.move import ask_guards
+from p2pledger.market.move import validate_with_guards
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
@@ -31,9 +31,9 @@ from p2pledger.primitives.text.prices import price_text
 
 def require_tradable(books: Books, book: BookRow) -> None:
     """Refuse if no order of the book can trade, as when an asset is suspended or the venue has lost its role."""
-    if instruments.judge(books, book.security).flags & AssetFlag.MATURED:
+    if instruments.validate(books, book.security).flags & AssetFlag.MATURED:
         raise Refused(Reason.INACTIVE, f"{asset_text(book.security)} has matured")
-    instruments.judge(books, book.money)
+    instruments.validate(books, book.money)
     require_usable(books, book.money)
     require_on(books, book.security, book.venue)
     require_unexpelled(books, [book.venue])
@@ -58,10 +58,12 @@ def delivery(order_id: bytes, asset: bytes, source: bytes, target: bytes, amount
     return Movement(asset, source, spot, target, FREE_SPOT, amount, Cause.OWNER, EnterTradingOrder.code)
 
 
-def describe_fill(book: BookRow, seller: bytes, buyer: bytes, quantity: int, price: int) -> Trade:
+def describe_fill(book: BookRow, seller: bytes, buyer: bytes, quantity: int, price: int) -> TradeDescription:
     """Return the trade of a fill, or of an order whose other side is ``UNKNOWN_COUNTERPARTY``."""
     legs = sale_legs(seller, buyer, book.security, quantity, book.money, book.value_of(quantity, price))
-    return Trade(legs, {each: EnterTradingOrder.code for each in (seller, buyer) if each != UNKNOWN_COUNTERPARTY})
+    return TradeDescription(
+        legs, {each: EnterTradingOrder.code for each in (seller, buyer) if each != UNKNOWN_COUNTERPARTY}
+    )
 
 
 def require_may_fill(
@@ -91,5 +93,5 @@ def require_may_fill(
     units, money = (book.security, quantity + bought_before), (book.money, book.value_of(quantity, price))
     (given, given_amount), (taken, taken_amount) = (money, units) if is_bid else (units, money)
     require_current_price(books, block, taken, order.entered_ms)
-    ask_guards(books, block, delivery(identifier, given, account, counterparty, given_amount), account)
-    ask_guards(books, block, delivery(identifier, taken, counterparty, account, taken_amount), account)
+    validate_with_guards(books, block, delivery(identifier, given, account, counterparty, given_amount), account)
+    validate_with_guards(books, block, delivery(identifier, taken, counterparty, account, taken_amount), account)

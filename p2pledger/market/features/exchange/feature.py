@@ -23,7 +23,7 @@ from p2pledger.market.features.exchange.venue_rules import (
 )
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.trading import (
     MAX_SYMBOL_BYTES,
@@ -67,20 +67,20 @@ EXCHANGE: Final = Feature(
         DueKind.CANCEL_OLD_BIDS: cancel_old_bids,
     },
     views=(
-        View("books", views.book_list, (*_FILTERS, CURSOR), Tells.PUBLIC),
-        View("book_terms", views.book_terms, (_BOOK,), Tells.PUBLIC),
-        View("book_status", views.book_status, (_BOOK, Number("levels", 0, MAX_LEVELS)), Tells.PUBLIC),
-        View("book", views.book_depth, (_BOOK, Number("levels", 0, MAX_LEVELS)), Tells.PUBLIC),
-        View("trading_order", views.trading_order, (Reference("order"),), Tells.OWN),
+        View("books", views.book_list, (*_FILTERS, CURSOR), Visibility.PUBLIC),
+        View("book_terms", views.book_terms, (_BOOK,), Visibility.PUBLIC),
+        View("book_status", views.book_status, (_BOOK, Number("levels", 0, MAX_LEVELS)), Visibility.PUBLIC),
+        View("book", views.book_depth, (_BOOK, Number("levels", 0, MAX_LEVELS)), Visibility.PUBLIC),
+        View("trading_order", views.trading_order, (Reference("order"),), Visibility.OWN),
         View(
             "trading_orders",
             views.trading_orders,
             (Account("party"), Reference("book", optional=True), CURSOR),
-            Tells.OWN,
+            Visibility.OWN,
         ),
-        View("book_orders", views.book_orders, (_BOOK, CURSOR), Tells.OWN),
-        View("traders", views.traders, (Account("venue"), Account("after", optional=True)), Tells.OWN),
-        View("venue_standing", views.venue_standing, (Account("venue"), views.ACCOUNTS), Tells.OWN),
+        View("book_orders", views.book_orders, (_BOOK, CURSOR), Visibility.OWN),
+        View("traders", views.traders, (Account("venue"), Account("after", optional=True)), Visibility.OWN),
+        View("venue_standing", views.venue_standing, (Account("venue"), views.ACCOUNTS), Visibility.OWN),
     ),
     indexes=(BOOKS_BY_ASSET,),
     invariants=(check_orders, check_books),

@@ -26,7 +26,7 @@ from p2pledger.primitives.market.trading import (
     TradingOrderStatus,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 
 AUCTION_GRACE_MS: Final = 3_600_000
 """The time after a session's close during which a delayed closing auction, or matching that has begun, may still

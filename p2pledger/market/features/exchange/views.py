@@ -63,7 +63,7 @@ from p2pledger.primitives.responses.trading import (
 )
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import NO_RATE, rate_text

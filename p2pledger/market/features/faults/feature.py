@@ -11,7 +11,7 @@ from p2pledger.market.features.faults import views
 from p2pledger.market.features.faults.rules import CancelTaskRule, RetryTaskRule
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import Due, Parked, ParkedFor
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.faults import TASK_BYTES, CancelTask, RetryTask
 from p2pledger.primitives.schema.fields import Account, Blob
 
@@ -38,7 +38,9 @@ def declare_faults(catalogue: Catalogue) -> Feature:
         rows=(Parked, ParkedFor, Backlog),
         rules={RetryTask: RetryTaskRule(), CancelTask: CancelTaskRule(catalogue)},
         scheduled_tasks={},
-        views=(View("parked_tasks", views.parked_tasks, (Account("party"), Blob("after", 0, TASK_BYTES)), Tells.OWN),),
+        views=(
+            View("parked_tasks", views.parked_tasks, (Account("party"), Blob("after", 0, TASK_BYTES)), Visibility.OWN),
+        ),
         indexes=(),
         invariants=(check_parked,),
         encumbrancers=_UNCHANGED,

@@ -54,7 +54,7 @@ from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.dates import DAY_MS
 
 _LONGEST_TERM_MS: Final = 366 * DAY_MS
-_MOST_BYLAWS: Final = 64
+_MAX_BYLAWS: Final = 64
 
 
 def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list[Change]:
@@ -75,7 +75,7 @@ def questions_of(books: Books, block: BlockContext, changes: Sequence[Change]) -
     Granting an office also counts as a question of governance, and granting a seat's vote as one of validators, so that
     no lenient rule for members allows either.
     """
-    asked = {question for change in changes for question in change.asks}
+    requested = {question for change in changes for question in change.asks}
     epoch = block.spec.epoch_of(block.height)
     seated = {
         seat.name for ahead in range(EPOCHS_AHEAD + 1) for seat in books.validators_in_force(epoch + ahead).members
@@ -85,20 +85,20 @@ def questions_of(books: Books, block: BlockContext, changes: Sequence[Change]) -
         if isinstance(change, to.AdmitMember):
             roles = set(members.role_names(change.roles))
             if change.name in seated:
-                asked.add(Question.VALIDATORS)
+                requested.add(Question.VALIDATORS)
         elif isinstance(change, to.SetRoles):
             party = party_named(books, change.member)
             roles = set(members.role_names(change.roles)) ^ set(() if party is None else party.roles)
             if party is not None and party.sponsor != NOBODY and block.has(Gate.VOTED_POWERS):
                 roles.update(party.roles)  # It confirms the offices that a sponsor gave.
         elif isinstance(change, to.IssueNativeMoney) and block.spec.engine in STAKED_ENGINES:
-            asked.add(Question.VALIDATORS)
+            requested.add(Question.VALIDATORS)
         # An article can hand an office's operations to any role.
         opens_offices = isinstance(change, to.SetArticle) and powers_need_votes(books)
         is_switch = _sets_voted_powers(change) and block.has(Gate.VOTED_POWERS)
         if opens_offices or is_switch or not roles <= GRANTED_BY_DEPOSITORIES:
-            asked.add(Question.GOVERNANCE)
-    return asked
+            requested.add(Question.GOVERNANCE)
+    return requested
 
 
 def rules_for(books: Books, block: BlockContext, changes: Sequence[Change]) -> tuple[to.SetVotingRule, ...]:
@@ -223,7 +223,7 @@ def _make(books: Books, block: BlockContext, change: Change, is_trial: bool) -> 
                 entry = find_malformed_entry(name, text)
                 _require(is_well_formed(name, text), f"entry {entry} of {name} is not VERSION=SHA256")
             books.put(BylawRow, BylawRow.key(name.encode()), BylawRow(name, text) if text else None)
-            _require(sum(1 for _ in books.rows(BylawRow)) <= _MOST_BYLAWS, f"at most {_MOST_BYLAWS} bylaws")
+            _require(sum(1 for _ in books.rows(BylawRow)) <= _MAX_BYLAWS, f"at most {_MAX_BYLAWS} bylaws")
         case to.SetVotingRule():
             _set_voting_rule(books, change)
         case to.DesignateOperator():

@@ -20,7 +20,7 @@ from p2pledger.market.features.governance.retention import RETENTIONS
 from p2pledger.market.features.governance.rulebook_view import rulebook
 from p2pledger.market.features.governance.rules import RULES
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.governance import ReplaceNodeKey
 from p2pledger.primitives.schema.fields import (
     Number,
@@ -50,9 +50,9 @@ GOVERNANCE: Final = Feature(
     rules={**RULES, **node_keys.RULES, ReplaceNodeKey: ReplaceNodeKeyRule()},
     scheduled_tasks={DueKind.PROPOSAL: wake},
     views=(
-        View("proposals", views.proposals, (Number("after"),), Tells.PUBLIC),
-        View("proposal", views.proposal, (Number("number"), Reference("id", optional=True)), Tells.PUBLIC),
-        View("rulebook", rulebook, (), Tells.PUBLIC),
+        View("proposals", views.proposals, (Number("after"),), Visibility.PUBLIC),
+        View("proposal", views.proposal, (Number("number"), Reference("id", optional=True)), Visibility.PUBLIC),
+        View("rulebook", rulebook, (), Visibility.PUBLIC),
     ),
     indexes=(),
     invariants=(),

@@ -17,7 +17,7 @@ from p2pledger.market.conditions.membership import (
     require_unexpelled,
 )
 from p2pledger.market.conditions.parties import (
-    MOST_ACCOUNTS,
+    MAX_ACCOUNTS,
     SUPERVISORY_ROLES,
     accounts_of,
     party_named,
@@ -36,7 +36,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
 PARTY_PAGE: Final = 512
-_MOST_ADMITTED: Final = 1_024
+_MAX_ADMITTED: Final = 1_024
 """The limit on members admitted by vote, and separately on readers. A handshake may have to read all of them."""
 
 
@@ -59,8 +59,8 @@ def admit_member(books: Books, change: AdmitMember, height: int, rules_version: 
     _require_clean(change.name)
     if books.account(account) is not None:
         raise Refused(Reason.ALREADY_REGISTERED, change.name)
-    if sum(1 for _ in books.rows(MemberRow)) >= _MOST_ADMITTED:
-        raise Refused(Reason.BAD_PROPOSAL, f"votes admit at most {_MOST_ADMITTED} members")
+    if sum(1 for _ in books.rows(MemberRow)) >= _MAX_ADMITTED:
+        raise Refused(Reason.BAD_PROPOSAL, f"votes admit at most {_MAX_ADMITTED} members")
     require_distinct(books, NameKind.PARTY, change.name, account, rules_version)
     take_name(books, NameKind.PARTY, change.name, account, rules_version)
     books.put_account(account, Account(Policy.of(change.key)))
@@ -124,8 +124,8 @@ def require_few_accounts(books: Books, members: Sequence[bytes]) -> None:
     The limit always allows two members.
     """
     accounts = (account for member in members for account in accounts_of(books, member))
-    if next(islice(accounts, 2 * MOST_ACCOUNTS, None), None) is not None:
-        raise Refused(Reason.BAD_PROPOSAL, f"its members have over {2 * MOST_ACCOUNTS} accounts: split it")
+    if next(islice(accounts, 2 * MAX_ACCOUNTS, None), None) is not None:
+        raise Refused(Reason.BAD_PROPOSAL, f"its members have over {2 * MAX_ACCOUNTS} accounts: split it")
 
 
 def admit_reader(books: Books, change: AdmitReader) -> None:
@@ -135,8 +135,8 @@ def admit_reader(books: Books, change: AdmitReader) -> None:
     _drop_readers(books, change.name)
     if (other := books.row(ReaderRow, ReaderRow.key(change.key))) is not None:
         raise Refused(Reason.ALREADY_REGISTERED, f"the key of {other.name}")
-    if sum(1 for _ in books.rows(ReaderRow)) >= _MOST_ADMITTED:
-        raise Refused(Reason.BAD_PROPOSAL, f"at most {_MOST_ADMITTED} readers")
+    if sum(1 for _ in books.rows(ReaderRow)) >= _MAX_ADMITTED:
+        raise Refused(Reason.BAD_PROPOSAL, f"at most {_MAX_ADMITTED} readers")
     books.put(ReaderRow, ReaderRow.key(change.key), ReaderRow(change.name))
 
 

@@ -31,7 +31,7 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import MAX_CHANGES, Option
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 _PROPOSER: Final = "node keys"
 

@@ -44,7 +44,7 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
 
-_MOST_STEPS: Final = 8
+_MAX_STEPS: Final = 8
 """The limit on timers of each kind that one block serves. The others follow in the next block."""
 _COSTLY: Final = (
     to.AdmitMember,
@@ -141,7 +141,7 @@ def request_next_block(books: Books, block: BlockContext) -> None:
 
 
 def _reached(books: Books, kind: type[HeightRow | TimerRow], reached: int) -> list[bytes]:
-    keys = (key for key, _ in islice(books.rows(kind), _MOST_STEPS))
+    keys = (key for key, _ in islice(books.rows(kind), _MAX_STEPS))
     return list(takewhile(lambda key: key[1:9] <= eight(reached), keys))
 
 

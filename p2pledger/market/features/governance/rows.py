@@ -12,7 +12,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.changes import DesignateOperator, Method, Question, SetVotingRule
 from p2pledger.primitives.market.governance import Option
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus, VoterLine
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 
 class _Row(PartRow):

@@ -31,10 +31,10 @@ from p2pledger.primitives.market.changes import AdmitReader, Method
 from p2pledger.primitives.market.governance import MAX_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import time_text
 
-_MOST_PENDING: Final = 8
+_MAX_PENDING: Final = 8
 """The most pending proposals of one proposer. There is no network-wide limit, because one member could exhaust it."""
 
 
@@ -42,8 +42,8 @@ def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
     if proposal_of(books, identifier) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
     require_not_retired(books, identifier)
-    if sum(1 for _ in books.rows(PendingRow, PendingRow.prefix(proposer))) >= _MOST_PENDING:
-        raise Refused(Reason.BAD_PROPOSAL, f"a member has at most {_MOST_PENDING} proposals pending")
+    if sum(1 for _ in books.rows(PendingRow, PendingRow.prefix(proposer))) >= _MAX_PENDING:
+        raise Refused(Reason.BAD_PROPOSAL, f"a member has at most {_MAX_PENDING} proposals pending")
 
 
 def entered(

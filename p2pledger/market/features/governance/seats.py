@@ -20,7 +20,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import VoterLine
 from p2pledger.primitives.schema.amendments import encode_terms, is_guarded, with_guard
 
-_MOST_SEATS: Final = 1_024
+_MAX_SEATS: Final = 1_024
 _MAX_REPLACEMENTS: Final = 256
 """The most replacements of a key that a guard outlasts: one a day, for more than the longest vote and time lock."""
 _FEWEST_TOLERANT: Final = 4
@@ -131,8 +131,8 @@ class Seats:
             raise Refused(Reason.LOCKS_OUT, "no validator would be left to vote")
         if seats == self._before:
             return 0
-        if len({seat.key for seat in seats}) < len(seats) or len(seats) > _MOST_SEATS:
-            raise Refused(Reason.BAD_SEATS, f"at most {_MOST_SEATS} seats, each with a key of its own")
+        if len({seat.key for seat in seats}) < len(seats) or len(seats) > _MAX_SEATS:
+            raise Refused(Reason.BAD_SEATS, f"at most {_MAX_SEATS} seats, each with a key of its own")
         require_no_replaced_key(books, seats, self._before)
         known = {seat.key for seat in present.members}
         # A member's own replacement counts like its old key. Otherwise it could make a vote fail.

@@ -7,7 +7,7 @@ from typing import Final
 from p2pledger.market.feature import Feature, NotApplicable, View
 from p2pledger.market.features.idempotency.rules import HeldKey, KeyPeriod, UsedContent, UsedKey
 from p2pledger.market.features.idempotency.views import key_uses, live_key_uses
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.schema.fields import Account, Blob, TimeMs
 
 _NO_UNITS: Final = NotApplicable("a key moves no units")
@@ -20,8 +20,8 @@ IDEMPOTENCY: Final = Feature(
     rules={},
     scheduled_tasks={},
     views=(
-        View("key_uses", key_uses, _LOOKUP, Tells.OWN),
-        View("live_key_uses", live_key_uses, (TimeMs("time_ms"), *_LOOKUP), Tells.OWN),
+        View("key_uses", key_uses, _LOOKUP, Visibility.OWN),
+        View("live_key_uses", live_key_uses, (TimeMs("time_ms"), *_LOOKUP), Visibility.OWN),
     ),
     indexes=(),
     invariants=(),

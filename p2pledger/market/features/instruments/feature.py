@@ -18,7 +18,7 @@ from p2pledger.market.features.instruments.reorganisation import FOLLOWERS
 from p2pledger.market.features.instruments.retention import RETENTIONS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.schema.fields import (
     AssetName,
@@ -42,11 +42,14 @@ INSTRUMENTS: Final = Feature(
     rules={**listing.RULES, **holder_rules.RULES, **mirrors.RULES, SetFaceValue: face_values.SetFaceValueRule()},
     scheduled_tasks={DueKind.COUNT_HOLDERS: holder_rules.count_holders},
     views=(
-        View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Tells.PUBLIC),
+        View("breaks", views.breaks, (AssetName("asset", optional=True), Switch("all")), Visibility.PUBLIC),
         View(
-            "breaks_page", views.breaks_page, (AssetName("asset", optional=True), Switch("all"), CURSOR), Tells.PUBLIC
+            "breaks_page",
+            views.breaks_page,
+            (AssetName("asset", optional=True), Switch("all"), CURSOR),
+            Visibility.PUBLIC,
         ),
-        View("face_values", face_values.face_values, (AssetName("asset", optional=True), CURSOR), Tells.PUBLIC),
+        View("face_values", face_values.face_values, (AssetName("asset", optional=True), CURSOR), Visibility.PUBLIC),
     ),
     indexes=(),
     invariants=(),

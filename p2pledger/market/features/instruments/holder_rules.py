@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.holders import (
-    MOST_COUNTED,
+    MAX_COUNTED,
     Counting,
     HolderSum,
     count_next,
@@ -27,7 +27,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import is_valid_country
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 HOLDING_PAGE: Final = 128
 _PAGE_COST: Final = 16
@@ -73,7 +73,7 @@ class SetHolderRulesRule:
             set_asset_flag(books, asset, AssetFlag.HOLDERS, True)
             _count(books, block, asset, Counting())
         elif present is None:
-            sums = recount(books, asset, MOST_COUNTED)
+            sums = recount(books, asset, MAX_COUNTED)
             for holder, amount in sums.items():
                 put_sum(books, asset, holder, HolderSum(amount))
             put_sum(books, asset, NOBODY, HolderSum(len(sums)))
@@ -103,8 +103,8 @@ def _end_counting(books: Books, block: BlockContext, asset: bytes) -> None:
         return
     keys: list[bytes] = []
     for key, _ in books.rows(HolderSum, asset):
-        if len(keys) > MOST_COUNTED:
-            raise Refused(Reason.HOLDER_LIMIT, rule=f"at most {MOST_COUNTED} holdings can be counted at once")
+        if len(keys) > MAX_COUNTED:
+            raise Refused(Reason.HOLDER_LIMIT, rule=f"at most {MAX_COUNTED} holdings can be counted at once")
         keys.append(key)
     for key in keys:
         books.put(HolderSum, key, None)

@@ -39,8 +39,8 @@ from p2pledger.primitives.market.instruments import (
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class DescribeRule:

@@ -23,7 +23,7 @@ from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 
 _DAY_MS: Final = 86_400_000

@@ -50,7 +50,7 @@ from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.schemas import Operation, since
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,7 @@ from p2pledger.market.features.netting.cycles import (
 )
 from p2pledger.market.features.netting.defaults import close_out, waiting_trade
 from p2pledger.market.features.netting.guarantees import novate_within_caps, renewed
-from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee
+from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee
 from p2pledger.market.features.settlement.charges import has_split_price
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
@@ -50,10 +50,10 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.settling import (
     as_locked,
-    judge_instruction,
     mark_final,
     settle_due,
     settle_instruction,
+    validate_instruction,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, postpone
@@ -72,12 +72,12 @@ _COUNTED: Final = int(AssetFlag.HOLDERS)
 _ORDERED: Final = int(AccountFlag.ORDERED)
 
 
-def is_nettable(books: Books, block: BlockContext, trade: Trade) -> bool:
+def is_nettable(books: Books, block: BlockContext, trade: PrincipalTrade) -> bool:
     """Return whether only missing units could keep an instruction from settling at this time."""
-    if len(trade.legs) > MOST_NETTED_LEGS or has_split_price(books, trade.legs, trade.row.place_of_trade):
+    if len(trade.legs) > MAX_NETTED_LEGS or has_split_price(books, trade.legs, trade.row.place_of_trade):
         return False
     try:
-        is_guarded = judge_instruction(books, block, trade.row, trade.legs, trade.identifier)
+        is_guarded = validate_instruction(books, block, trade.row, trade.legs, trade.identifier)
     except Refused:
         return False
     if not is_guarded:
@@ -119,7 +119,7 @@ def gather(cycle: Cycle) -> None:
     cycle.begin(Phase.PAYING_IN)
 
 
-def _closed_register(cycle: Cycle, trade: Trade) -> bytes:
+def _closed_register(cycle: Cycle, trade: PrincipalTrade) -> bytes:
     """Return the asset whose closed register makes a trade wait outside the cycle; empty if there is none."""
     if not cycle.block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return b""
@@ -127,7 +127,7 @@ def _closed_register(cycle: Cycle, trade: Trade) -> bytes:
     return converting_among(cycle.books, assets) or closed_before(cycle.books, assets, trade.row.due_ms)
 
 
-def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
+def _admit(cycle: Cycle, judged: BlockContext, trade: PrincipalTrade) -> None:
     books, row = cycle.books, moved_on(cycle.books, trade.row)
     if judged.time_ms > row.expires_ms:
         row = renewed(books, cycle.block, cycle.market, trade._replace(row=row))
@@ -150,14 +150,14 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
     settle_due(books, cycle.block, trade.identifier)
 
 
-def novate_in(cycle: Cycle, trade: Trade, failing: Collection[bytes]) -> dict[bytes, Trade]:
+def novate_in(cycle: Cycle, trade: PrincipalTrade, failing: Collection[bytes]) -> dict[bytes, PrincipalTrade]:
     """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
     books, block, market = cycle.books, cycle.block, cycle.market
     prices = Prices.at(books, block, market)
     return novate_within_caps(books, block, market, trade, prices, failing, partial(_settle_during_close, cycle))
 
 
-def _settle_during_close(cycle: Cycle, side: Trade) -> None:
+def _settle_during_close(cycle: Cycle, side: PrincipalTrade) -> None:
     """Settle a side gross, or raise Refused. Its charges wait for the pay-out, as its account's net comes first."""
     row = require_instruction(cycle.books, side.identifier)
     cycle.return_surplus(side)
@@ -165,7 +165,7 @@ def _settle_during_close(cycle: Cycle, side: Trade) -> None:
     cycle.defer_charges(side.identifier, row.added_charges)
 
 
-def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
+def _settles_committed(cycle: Cycle, trade: PrincipalTrade) -> bool:
     """Try to settle a venue's trade gross if units are committed to it, and return whether it settled.
 
     In the netting cycle, an older trade could take those units.
@@ -182,23 +182,23 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
     return True
 
 
-def _stopping_members(cycle: Cycle, judged: BlockContext, trade: Trade) -> set[bytes]:
+def _stopping_members(cycle: Cycle, judged: BlockContext, trade: PrincipalTrade) -> set[bytes]:
     """Return the members that hold a guaranteed trade or are under a regulatory order, if it is otherwise valid."""
     books, row = cycle.books, trade.row
     if not has_guarantee(books, cycle.market, trade):
         return set()
-    said = {
+    stated = {
         leg.giver: books.row(AffirmationRow, affirmation_key(trade.identifier, leg.giver)) for leg in trade.principal
     }
-    holders = {giver for giver, each in said.items() if each is not None and each.held}
+    holders = {deliverer for deliverer, each in stated.items() if each is not None and each.held}
     try:
-        judge_instruction(books, judged, replace(row, holds=row.holds - len(holders)), trade.legs, trade.identifier)
+        validate_instruction(books, judged, replace(row, holds=row.holds - len(holders)), trade.legs, trade.identifier)
     except Refused:
         return set()
     return holders | {leg.giver for leg in trade.principal if _is_ordered(books, [leg])}
 
 
-def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
+def enter(cycle: Cycle, trade: PrincipalTrade, *, is_forecast: bool = False) -> bool:
     """Move an instruction from the queue into the cycle. If a limit forbids that, change nothing and return False."""
     books, (identifier, row, _), legs = cycle.books, trade, trade.principal
     # A mark copies the journal, which in a forecast holds the whole cycle.
@@ -223,7 +223,7 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     return True
 
 
-def _promise(books: Books, block: BlockContext, trade: Trade) -> bool:
+def _promise(books: Books, block: BlockContext, trade: PrincipalTrade) -> bool:
     """Count a trade's receipts towards the holder limits, and return whether they fit.
 
     Its deliveries are not deducted, because the trade may yet be removed from the cycle.
@@ -240,7 +240,7 @@ def _promise(books: Books, block: BlockContext, trade: Trade) -> bool:
                 # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
                 # it.
                 receipt = leg.asset, holder, leg.amount, b"\xff" * 32
-                holders.judge(books, block, *receipt, is_outturn=leg.asset in outturns, is_unbacked=True)
+                holders.validate(books, block, *receipt, is_outturn=leg.asset in outturns, is_unbacked=True)
             except Refused:
                 withdraw_promises(books, legs[:index])
                 return False
@@ -257,7 +257,7 @@ def withdraw_promises(books: Books, legs: Sequence[LegRow]) -> None:
 # Cash net -------------------------------------------------------------------------------------------------------------
 
 
-def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
+def settle_against_cap(cycle: Cycle, trade: PrincipalTrade) -> bool:
     """Deliver a trade's securities at once, and add its cash to the open cycle, within the members' net debit caps.
 
     If that fails, change nothing and return False.
@@ -265,17 +265,17 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
     return may_use_credit(cycle, trade) and deliver_on_credit(cycle, trade) is None
 
 
-def may_use_credit(cycle: Cycle, trade: Trade) -> bool:
+def may_use_credit(cycle: Cycle, trade: PrincipalTrade) -> bool:
     """Return whether a trade's cash can be added to the open cycle."""
     return has_room(cycle, trade) and is_nettable(cycle.books, cycle.block, trade)
 
 
-def has_room(cycle: Cycle, trade: Trade) -> bool:
+def has_room(cycle: Cycle, trade: PrincipalTrade) -> bool:
     cash = [leg for leg in trade.principal if leg.asset == cycle.market.money]
     return bool(cash) and _is_within_caps(cycle, cash)
 
 
-def deliver_on_credit(cycle: Cycle, trade: Trade) -> Refused | None:
+def deliver_on_credit(cycle: Cycle, trade: PrincipalTrade) -> Refused | None:
     """Settle a trade that may use credit. On failure, change nothing and return the refusal."""
     books, block, market, (identifier, row, legs) = cycle.books, cycle.block, cycle.market, trade
     cash = [leg for leg in trade.principal if leg.asset == market.money]
@@ -300,7 +300,7 @@ def deliver_on_credit(cycle: Cycle, trade: Trade) -> Refused | None:
     return None
 
 
-def try_delivery(cycle: Cycle, trade: Trade) -> Refused | None:
+def try_delivery(cycle: Cycle, trade: PrincipalTrade) -> Refused | None:
     """Return the refusal that a trade's securities alone would meet. Nothing is written."""
     books = cycle.books
     mark = books.savepoint()
@@ -333,7 +333,7 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
     return True
 
 
-def _deliver(books: Books, block: BlockContext, trade: Trade, money: bytes) -> None:
+def _deliver(books: Books, block: BlockContext, trade: PrincipalTrade, money: bytes) -> None:
     """Deliver all principal legs of a trade that are not in the market's money.
 
     The units pass through the bucket SETTLING under the instruction's identifier, so that account statements can name

@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
 from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit, try_delivery
 from p2pledger.market.features.netting.cycles import Cycle
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.settlement.obstacles import OVER_CAP, CapRefused, short_leg_of
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.queue.rows import WaitForRoom
@@ -32,7 +32,7 @@ def attempt_with_credit(
     refusal = attempt_gross(books, block, identifier, row)
     if refusal is None or (number := short_leg_of(refusal)) is None:
         return refusal
-    trade = Trade(identifier, row, legs_of(books, identifier))
+    trade = PrincipalTrade(identifier, row, legs_of(books, identifier))
     if trade.legs[number].asset != market.money:
         return refusal
     cycle, rule = Cycle(books, block, market), ""
@@ -59,7 +59,10 @@ def requeue_capped_page(books: Books, block: BlockContext, reference: bytes) -> 
     def visit(_: bytes, entry: WaitForRoom) -> int:
         row = require_instruction(books, entry.instruction)
         now = as_of_pass(books, block, row.calendar, under_way)
-        trade, market = Trade(entry.instruction, row, legs_of(books, entry.instruction)), market_of(books, row.calendar)
+        trade, market = (
+            PrincipalTrade(entry.instruction, row, legs_of(books, entry.instruction)),
+            market_of(books, row.calendar),
+        )
         if market is not None and has_room(Cycle(books, now, market), trade):
             enqueue(books, now, entry.instruction, row)
         return row.leg_count

@@ -38,7 +38,7 @@ from p2pledger.market.features.netting.cycles import Cycle, CycleRow, DeferredCh
 from p2pledger.market.features.netting.debts import carry
 from p2pledger.market.features.netting.defaults import advance_default, close_out, require_default, waiting_trade
 from p2pledger.market.features.netting.guarantees import renewed
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.netting.removal import remove, restore
 from p2pledger.market.features.settlement.added_charges import pay_or_owe_charges
 from p2pledger.market.features.settlement.charges import charges_of, in_settlement_order
@@ -89,7 +89,7 @@ def settle_or_net(books: Books, block: BlockContext, reference: bytes) -> int:
             begin_closing(cycle, row.due_ms)
         return _advance(cycle)
     if market.mode is NettingMode.CASH:
-        trade = Trade(reference, moved_on(books, row), legs_of(books, reference))
+        trade = PrincipalTrade(reference, moved_on(books, row), legs_of(books, reference))
         cycle.block = as_of_cut_off(books, block, market.name, row.due_ms)
         if close_out(books, block, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
@@ -275,7 +275,7 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
         yield payer, payee
 
 
-def pay_out_before_record_days(books: Books, block: BlockContext) -> None:
+def pay_out_before_record_dates(books: Books, block: BlockContext) -> None:
     """Complete the pay-out of each asset whose record date ends with this block, so no register shows half a cycle.
 
     ``finish_pay_outs`` replaces it from rules version 5 on.
@@ -339,7 +339,9 @@ def _confirm(cycle: Cycle) -> None:
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
-            row = replace(renewed(books, block, cycle.market, Trade(identifier, row, legs)), due_kind=0, due_ms=0)
+            row = replace(
+                renewed(books, block, cycle.market, PrincipalTrade(identifier, row, legs)), due_kind=0, due_ms=0
+            )
             note_delay(books, block, row.calendar, cycle.row.due_ms)
             attempted = as_of_cut_off(books, block, row.calendar, cycle.row.closing.time_ms)
             cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry, legs))
@@ -348,7 +350,7 @@ def _confirm(cycle: Cycle) -> None:
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_final(books, settled, identifier, locked, legs)
-            pay_or_owe_charges(books, block, identifier, Trade(identifier, row, legs).charges)
+            pay_or_owe_charges(books, block, identifier, PrincipalTrade(identifier, row, legs).charges)
         cycle.cost += len(entry.legs) + len(charges_of(legs)) + len(row.added_charges)
         if cycle.is_spent:
             break

@@ -35,7 +35,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import Eligible
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 from p2pledger.primitives.text.rates import NO_RATE
 
 
@@ -268,10 +268,10 @@ def _may_hold(
     books: Books, block: BlockContext, market: MarketRow, asset: bytes, debtor: bytes, creditor: bytes, units: int
 ) -> bool:
     if block.has(Gate.COVER_OBEYS_HOLDER_RULES):
-        giver, holder = beneficial_owner_of(books, debtor), beneficial_owner_of(books, creditor)
+        deliverer, holder = beneficial_owner_of(books, debtor), beneficial_owner_of(books, creditor)
         is_outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset)) is not None
         try:
-            holders.judge(books, block, asset, holder, units, giver, is_outturn=is_outturn)
+            holders.validate(books, block, asset, holder, units, deliverer, is_outturn=is_outturn)
         except Refused:
             return False
     return True

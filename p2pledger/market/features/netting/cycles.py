@@ -22,7 +22,7 @@ from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.markets import MarketRow, has_defaulted
 from p2pledger.market.conditions.money import holds_locked_trades
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.market.features.settlement.credit.usage import draw_for_cycle, drawn_for_cycle, recommit
 from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, LegRow, Moment, require_instruction
@@ -38,7 +38,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 RowT = TypeVar("RowT", bound=PartRow)
 
@@ -295,11 +295,11 @@ class Cycle:
         nets: dict[bytes, Net] = {}
         for leg in legs:
             source, target, amount = leg.asset + leg.giver, leg.asset + leg.taker, sign * leg.amount
-            giver, taker = nets.get(source) or self.net(source), nets.get(target) or self.net(target)
-            if max(giver.gives, taker.takes) + amount > U64_MAX:
+            deliverer, receiver = nets.get(source) or self.net(source), nets.get(target) or self.net(target)
+            if max(deliverer.gives, receiver.takes) + amount > U64_MAX:
                 return False
-            nets[source] = replace(giver, gives=giver.gives + amount)
-            nets[target] = replace(taker, takes=taker.takes + amount)
+            nets[source] = replace(deliverer, gives=deliverer.gives + amount)
+            nets[target] = replace(receiver, takes=receiver.takes + amount)
         for position, row in nets.items():
             self.put_net(position, row)
         return True
@@ -360,7 +360,7 @@ class Cycle:
         if drawn:
             recommit(self.books, self.block, identifier, require_instruction(self.books, identifier))
 
-    def return_surplus(self, trade: Trade) -> None:
+    def return_surplus(self, trade: PrincipalTrade) -> None:
         """Return what was paid in for a trade that has left the nets. Units that may be committed to others stay."""
         for leg in trade.principal:
             asset, account, net = leg.asset, leg.giver, self.net(leg.asset + leg.giver)

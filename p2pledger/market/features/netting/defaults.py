@@ -38,7 +38,7 @@ from p2pledger.market.features.netting.guarantees import (
     novate_within_caps,
     release_side,
 )
-from p2pledger.market.features.netting.novation import Trade, is_among_members
+from p2pledger.market.features.netting.novation import PrincipalTrade, is_among_members
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover
 from p2pledger.market.features.netting.replacement import replacement_cost, value_any_legs
 from p2pledger.market.features.settlement.agreement import terminate
@@ -55,7 +55,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +83,7 @@ def require_default(books: Books, identifier: bytes) -> DefaultRow:
     return row
 
 
-def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | None:
+def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> PrincipalTrade | None:
     """Return the instruction behind a queued task, if it belongs to this market and is matched and not locked."""
     if due_key[8] not in (DueKind.SETTLE, DueKind.RECYCLE):
         return None
@@ -91,11 +91,15 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
     row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open or row.is_locked or calendar_key(row.calendar) != market.id:
         return None
-    return Trade(identifier, row, legs_of(books, identifier))
+    return PrincipalTrade(identifier, row, legs_of(books, identifier))
 
 
 def close_out(
-    books: Books, block: BlockContext, market: MarketRow, trade: Trade, settle: Callable[[Trade], None] | None = None
+    books: Books,
+    block: BlockContext,
+    market: MarketRow,
+    trade: PrincipalTrade,
+    settle: Callable[[PrincipalTrade], None] | None = None,
 ) -> bool:
     """Close out a trade if a defaulted member delivers in it, and return whether it was closed out.
 
@@ -139,7 +143,9 @@ def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
     return member is not None and member.is_in_default
 
 
-def _note_claims(books: Books, block: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
+def _note_claims(
+    books: Books, block: BlockContext, market: MarketRow, trade: PrincipalTrade, default: DefaultRow
+) -> bool:
     """Record the other members' costs of replacing a trade. Return False if a price is missing."""
     debtor, prices = default.account, Prices(books, market, default.declared.time_ms, block.rules_version)
     if (priced := value_any_legs(books, prices, trade, debtor)) is None:

@@ -27,7 +27,7 @@ from p2pledger.market.features.netting.retention import RETENTIONS, CycleRemains
 from p2pledger.market.features.netting.rules import RULES
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -72,14 +72,17 @@ NETTING: Final = Feature(
         DueKind.REVIEW_GUARANTEE: review_guarantee,
     },
     views=(
-        View("netting", views.netting, (_MARKET,), Tells.OWN),
+        View("netting", views.netting, (_MARKET,), Visibility.OWN),
         View(
-            "cycle_nets", views.cycle_nets, (*_CYCLE, Account("party", optional=True), Blob("after", 0, 48)), Tells.OWN
+            "cycle_nets",
+            views.cycle_nets,
+            (*_CYCLE, Account("party", optional=True), Blob("after", 0, 48)),
+            Visibility.OWN,
         ),
-        View("cycle_legs", views.cycle_legs, _LEGS, Tells.OWN),
-        View("party_legs", views.party_legs, (Account("party"), *_LEGS), Tells.OWN),
-        View("losses", views.losses, (_MARKET, Account("member")), Tells.OWN),
-        View("losses_page", views.losses_page, (_MARKET, Account("member"), CURSOR), Tells.OWN),
+        View("cycle_legs", views.cycle_legs, _LEGS, Visibility.OWN),
+        View("party_legs", views.party_legs, (Account("party"), *_LEGS), Visibility.OWN),
+        View("losses", views.losses, (_MARKET, Account("member")), Visibility.OWN),
+        View("losses_page", views.losses_page, (_MARKET, Account("member"), CURSOR), Visibility.OWN),
     ),
     indexes=(GUARANTEES_BY_ASSET,),
     invariants=(check_netting,),

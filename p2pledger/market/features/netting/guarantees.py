@@ -35,7 +35,7 @@ from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
-from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate, side_id
+from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee, novate, side_id
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover, penalties_to_central
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.added_charges import collect_added_charges
@@ -60,7 +60,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 CLOSED_OUT: Final = "closed out after the default of a member"
 _MAX_REVIEWS: Final = 64
@@ -185,7 +185,7 @@ def note_assets(books: Books, key: bytes) -> None:
         books.put(Guarantee, key, replace(row, assets=assets))
 
 
-def _settle_gross(books: Books, block: BlockContext, side: Trade) -> None:
+def _settle_gross(books: Books, block: BlockContext, side: PrincipalTrade) -> None:
     settle_instruction(books, block, side.identifier, require_instruction(books, side.identifier), 0)
 
 
@@ -193,11 +193,11 @@ def novate_within_caps(
     books: Books,
     block: BlockContext,
     market: MarketRow,
-    trade: Trade,
+    trade: PrincipalTrade,
     prices: Prices,
     failing: Collection[bytes],
-    settle: Callable[[Trade], None] | None = None,
-) -> dict[bytes, Trade]:
+    settle: Callable[[PrincipalTrade], None] | None = None,
+) -> dict[bytes, PrincipalTrade]:
     """Novate a guaranteed trade, and return the open sides by account; or change nothing and return {}.
 
     ``failing`` has the members that cause the novation. A closing cycle gives its own way to ``settle`` a side at
@@ -247,7 +247,7 @@ def novate_within_caps(
     return sides
 
 
-def _settles_at_once(books: Books, side: Trade, settle: Callable[[Trade], None]) -> bool:
+def _settles_at_once(books: Books, side: PrincipalTrade, settle: Callable[[PrincipalTrade], None]) -> bool:
     mark = books.savepoint()
     try:
         settle(side)
@@ -258,7 +258,12 @@ def _settles_at_once(books: Books, side: Trade, settle: Callable[[Trade], None])
 
 
 def _stand_surety(
-    books: Books, block: BlockContext, market: MarketRow, trade: Trade, surety: bytes, excesses: Mapping[bytes, int]
+    books: Books,
+    block: BlockContext,
+    market: MarketRow,
+    trade: PrincipalTrade,
+    surety: bytes,
+    excesses: Mapping[bytes, int],
 ) -> bool:
     """Make a member surety for the excesses of other accounts' sides. Return False if its cap cannot bear them."""
     if not excesses:
@@ -275,7 +280,9 @@ def _stand_surety(
     return not _is_ordered_first(books, block, market, surety, trade)
 
 
-def _is_ordered_first(books: Books, block: BlockContext, market: MarketRow, account: bytes, trade: Trade) -> bool:
+def _is_ordered_first(
+    books: Books, block: BlockContext, market: MarketRow, account: bytes, trade: PrincipalTrade
+) -> bool:
     """Return whether a regulatory order comes before this trade's claim on an account's cover."""
     order = order_on_cover(books, block, market, account)
     return order is not None and order[0] <= trade.row.entry.height
@@ -285,10 +292,10 @@ def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
     """Return the other account if all principal legs are between the central counterparty and one account."""
     accounts = {account for leg in principal_legs(legs) for account in (leg.giver, leg.taker)}
     others = accounts - {market.central_counterparty}
-    return others.pop() if len(others) == 1 < len(accounts) and len(legs) <= MOST_NETTED_LEGS else None
+    return others.pop() if len(others) == 1 < len(accounts) and len(legs) <= MAX_NETTED_LEGS else None
 
 
-def renewed(books: Books, block: BlockContext, market: MarketRow, trade: Trade) -> InstructionRow:
+def renewed(books: Books, block: BlockContext, market: MarketRow, trade: PrincipalTrade) -> InstructionRow:
     """Return the row of a failing trade, with a later expiry if the central counterparty guarantees it.
 
     The caller writes the row.
@@ -311,7 +318,9 @@ def renewed(books: Books, block: BlockContext, market: MarketRow, trade: Trade) 
     return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, calendar.day_of(block.time_ms))))
 
 
-def _may_stay_barred(books: Books, block: BlockContext, market: MarketRow, side: Trade, account: bytes) -> bool:
+def _may_stay_barred(
+    books: Books, block: BlockContext, market: MarketRow, side: PrincipalTrade, account: bytes
+) -> bool:
     """Return whether a side may expire into a cash settlement.
 
     That is so if it delivers a successor asset whose rules may bar the delivery for good, and its legs have prices.
@@ -343,7 +352,7 @@ def review_guarantee(books: Books, block: BlockContext, reference: bytes) -> int
     account = account_facing(market, legs)
     if account is None or books.row(Guarantee, Guarantee.key(market.id, account, reference)) is None:
         return 1
-    if _review(books, block, market, account, Trade(reference, row, legs)):
+    if _review(books, block, market, account, PrincipalTrade(reference, row, legs)):
         _schedule_review(books, block, market, account, reference)
     return len(legs)
 
@@ -352,10 +361,12 @@ def review_sides(books: Books, block: BlockContext, market: MarketRow, account: 
     """Bring an account's exposure up to date before an operation that depends on it."""
     for key, _ in list(islice(books.rows(Guarantee, Guarantee.prefix(market.id, account)), _MAX_REVIEWS)):
         side = key[49:]
-        _review(books, block, market, account, Trade(side, require_instruction(books, side), legs_of(books, side)))
+        _review(
+            books, block, market, account, PrincipalTrade(side, require_instruction(books, side), legs_of(books, side))
+        )
 
 
-def _review(books: Books, block: BlockContext, market: MarketRow, account: bytes, side: Trade) -> bool:
+def _review(books: Books, block: BlockContext, market: MarketRow, account: bytes, side: PrincipalTrade) -> bool:
     """Revalue or release a side, and return whether it is still open."""
     identifier, row, _ = side
     prices = Prices.at(books, block, market)

@@ -44,11 +44,11 @@ from p2pledger.primitives.market.netting import SetNetting
 from p2pledger.primitives.names import AssetKind, object_id
 from p2pledger.primitives.responses.matching import NOVATED
 
-MOST_NETTED_LEGS: Final = 32
+MAX_NETTED_LEGS: Final = 32
 """The most legs of a netted instruction. One with more settles gross."""
 
 
-class Trade(NamedTuple):
+class PrincipalTrade(NamedTuple):
     """A principal instruction with its legs."""
 
     identifier: bytes
@@ -75,19 +75,19 @@ def is_among_members(books: Books, market: MarketRow, legs: Sequence[LegRow]) ->
 def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
     """Return whether the central counterparty guarantees the legs: members trade securities in the market's money."""
     central, legs = market.central_counterparty, principal_legs(legs)
-    if not central or len(legs) > MOST_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
+    if not central or len(legs) > MAX_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
         return False
     kinds = [require_asset(books, leg.asset).kind for leg in legs if leg.asset != market.money]
     return 0 < len(kinds) < len(legs) and AssetKind.MONEY not in kinds and is_among_members(books, market, legs)
 
 
-def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
+def has_guarantee(books: Books, market: MarketRow, trade: PrincipalTrade) -> bool:
     """Return whether the central counterparty guarantees a trade, judged by its legs as first agreed.
 
     A transformation after a corporate action neither ends nor creates a guarantee.
     """
     agreed = agreed_legs(books, trade.identifier, trade.row) or trade.legs
-    if len(trade.legs) > MOST_NETTED_LEGS or not is_guaranteed(books, market, agreed):
+    if len(trade.legs) > MAX_NETTED_LEGS or not is_guaranteed(books, market, agreed):
         return False
     return not has_split_price(books, agreed, trade.row.place_of_trade)
 
@@ -114,7 +114,9 @@ def _side_with(books: Books, charge: LegRow, accounts: Sequence[bytes]) -> bytes
     return accounts[0]
 
 
-def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: bool = False) -> dict[bytes, Trade]:
+def novate(
+    books: Books, market: MarketRow, trade: PrincipalTrade, *, own_references: bool = False
+) -> dict[bytes, PrincipalTrade]:
     """Replace a guaranteed trade by one side for each account, and return these sides. They are due when the trade was.
 
     With ``own_references``, a side of a matched pair keeps the reference of its own half, not that of the principal.
@@ -126,13 +128,13 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
         legs_by_account.setdefault(leg.taker, []).append(replace(leg, giver=central))
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)
     pair = books.row(InstructionRow, row.pair) if own_references and row.pair else None
-    sides: dict[bytes, Trade] = {}
+    sides: dict[bytes, PrincipalTrade] = {}
     former = former_legs(books, trade.identifier, row)
     charges = [(_side_with(books, each, list(legs_by_account)), each) for each in charges_of(trade.legs)]
     for account, legs in legs_by_account.items():
         identifier = side_id(trade.identifier, account)
-        said = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()
-        books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(True, said.held))
+        affirmation = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()
+        books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(True, affirmation.held))
         for index, leg in enumerate(legs):
             books.put(LegRow, leg_key(identifier, index), leg)
         side = replace(
@@ -146,11 +148,11 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
             legs_there=len(legs),
             legs_digest=legs_digest([Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs], terms),
             settlement=Settlement.PENDING,
-            reason=IsoReason.PREA if said.held else IsoReason.CYCL,
+            reason=IsoReason.PREA if affirmation.held else IsoReason.CYCL,
             rule="",
             participants=1,
             affirmed=1,
-            holds=int(said.held),
+            holds=int(affirmation.held),
             cancels=0,
             pair=b"",
             links=b"",
@@ -166,6 +168,6 @@ def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: boo
         pass_credit(books, trade.identifier, row, identifier, given)
         put_former_legs(books, identifier, _former_side(former, account, central))
         pass_consent(books, trade.identifier, row, account, identifier, account)
-        sides[account] = Trade(identifier, side, legs)
+        sides[account] = PrincipalTrade(identifier, side, legs)
     close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)
     return sides

@@ -24,13 +24,13 @@ from typing import Final
 
 from p2pledger.market.features.netting.admission import enter, novate_in, withdraw_promises
 from p2pledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
-from p2pledger.market.features.netting.novation import Trade, has_guarantee
+from p2pledger.market.features.netting.novation import PrincipalTrade, has_guarantee
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.rows import legs_of, require_instruction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
-_MOST_EXACT: Final = 12
+_MAX_EXACT: Final = 12
 _TRIES: Final = 24
 _STEPS_PER_COST: Final = 8
 """The number of search steps that count as one unit of cost. A step reads and writes almost nothing."""
@@ -63,7 +63,7 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     A guaranteed trade is novated first, so that only this account's side is removed. Otherwise it is the whole trade.
     """
     books, entry = cycle.books, cycle.entry(rank)
-    trade = Trade(rank[8:], require_instruction(books, rank[8:]), legs_of(books, rank[8:]))
+    trade = PrincipalTrade(rank[8:], require_instruction(books, rank[8:]), legs_of(books, rank[8:]))
     if not has_guarantee(books, cycle.market, trade):
         return rank
     mark, before = books.savepoint(), cycle.row
@@ -96,9 +96,9 @@ def _set_removed(cycle: Cycle, rank: bytes, on: bool) -> None:
     cycle.put_entry(rank, after)
     for leg in before.legs:
         source, target = leg.asset + leg.giver, leg.asset + leg.taker
-        giver, taker = cycle.net(source), cycle.net(target)
-        cycle.put_net(source, replace(giver, removed_gives=giver.removed_gives + sign * leg.amount))
-        cycle.put_net(target, replace(taker, removed_takes=taker.removed_takes + sign * leg.amount))
+        deliverer, receiver = cycle.net(source), cycle.net(target)
+        cycle.put_net(source, replace(deliverer, removed_gives=deliverer.removed_gives + sign * leg.amount))
+        cycle.put_net(target, replace(receiver, removed_takes=receiver.removed_takes + sign * leg.amount))
     row = cycle.row
     cycle.row = replace(row, removed=row.removed + sign, gridlocked=row.gridlocked - before.is_gridlocked)
     cycle.cost += len(before.legs)
@@ -192,8 +192,8 @@ class _Search:
             effect = self._effects[rank] = effect_of(self._cycle.entry(rank).legs)
             if self._cycle.block.has(Gate.COMMITTED_THROUGH_CYCLE):
                 committed = committed_to(books, identifier, require_instruction(books, identifier))
-                for (giver, asset), amount in committed.items():
-                    effect[asset + giver] = effect.get(asset + giver, 0) + amount
+                for (deliverer, asset), amount in committed.items():
+                    effect[asset + deliverer] = effect.get(asset + deliverer, 0) + amount
         return self._effects[rank]
 
     def first_short(self, effect: dict[bytes, int]) -> bytes | None:
@@ -208,13 +208,13 @@ class _Search:
 
     def _helpers_of(self, position: bytes) -> list[bytes]:
         if position not in self._helpers:
-            self._helpers[position] = self._cycle.oldest_bringing(position, _MOST_EXACT)
+            self._helpers[position] = self._cycle.oldest_bringing(position, _MAX_EXACT)
             self._cycle.cost += 1
         return self._helpers[position]
 
     def group_with(self, rank: bytes) -> list[bytes]:
         """Return removed instructions, including this one, that can settle together; empty if none are found."""
-        self._tries = tries = 2**_MOST_EXACT if self._cycle.row.removed <= _MOST_EXACT else _TRIES
+        self._tries = tries = 2**_MAX_EXACT if self._cycle.row.removed <= _MAX_EXACT else _TRIES
         group = self._extend([rank], self.effect(rank), [rank])
         self._cycle.cost += 1 + (tries - self._tries) // _STEPS_PER_COST
         return group

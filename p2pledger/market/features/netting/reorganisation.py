@@ -23,7 +23,7 @@ from p2pledger.market.features.netting.guarantees import (
     release_side,
     review_guarantee,
 )
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
 from p2pledger.market.holdings.buckets import Encumbrance
@@ -72,7 +72,7 @@ def _release_cancelled(books: Books, block: BlockContext, change: Change, key: b
         cost = None
         if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
             prices = Prices(books, market, require_action(books, change.id).record_ms - 1, block.rules_version)
-            side = Trade(key[49:], require_instruction(books, key[49:]), legs_of(books, key[49:]))
+            side = PrincipalTrade(key[49:], require_instruction(books, key[49:]), legs_of(books, key[49:]))
             cost = replacement_cost(books, prices, side, account)
         cost = row.cost if cost is None else cost
         if cost := cost - release_side(books, block, market, account, key[49:], cost):

@@ -7,7 +7,7 @@ from fractions import Fraction
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.close_out_values import Entitlement
 from p2pledger.market.features.netting.cover import Prices
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs
 from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.primitives.codec import U64_MAX
@@ -16,7 +16,9 @@ ValuedLegs = list[tuple[LegRow, Fraction]]
 """Legs, each with the value of one unit."""
 
 
-def value_legs(books: Books, prices: Prices, trade: Trade, account: bytes, record_ms: int = 0) -> ValuedLegs | None:
+def value_legs(
+    books: Books, prices: Prices, trade: PrincipalTrade, account: bytes, record_ms: int = 0
+) -> ValuedLegs | None:
     """Value an account's principal legs; return None if an asset never had a price.
 
     With ``record_ms``, value the legs as they were before the transformation at that time. Legs from before that are
@@ -40,7 +42,7 @@ def value_legs(books: Books, prices: Prices, trade: Trade, account: bytes, recor
     return valued
 
 
-def value_any_legs(books: Books, prices: Prices, trade: Trade, account: bytes) -> ValuedLegs | None:
+def value_any_legs(books: Books, prices: Prices, trade: PrincipalTrade, account: bytes) -> ValuedLegs | None:
     """Value an account's legs or, if a reorganisation has replaced them by outturns without a price, former ones."""
     former = former_legs(books, trade.identifier, trade.row)
     for record_ms in (0, *sorted({each.until_ms for each in former}, reverse=True)):
@@ -49,7 +51,7 @@ def value_any_legs(books: Books, prices: Prices, trade: Trade, account: bytes) -
     return None
 
 
-def replacement_cost(books: Books, prices: Prices, trade: Trade, account: bytes) -> int | None:
+def replacement_cost(books: Books, prices: Prices, trade: PrincipalTrade, account: bytes) -> int | None:
     """Return the value of an account's deliveries less its receipts; None if an asset never had a price."""
     if (valued := value_legs(books, prices, trade, account)) is None:
         return None

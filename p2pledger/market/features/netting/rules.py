@@ -12,7 +12,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.markets import (
     MAX_MARKETS,
-    MOST_MEMBERS,
+    MAX_MEMBERS,
     MarketRow,
     Member,
     default_id,
@@ -51,7 +51,7 @@ from p2pledger.primitives.market.netting import (
 )
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 
 
@@ -209,7 +209,7 @@ class JoinMarketRule:
         if member is None:
             if order := order_on_cover(books, block, market, account):
                 raise Refused(Reason.ORDER_STOPS, name_of(order[1]))
-            _require(market.members < MOST_MEMBERS, f"a market has at most {MOST_MEMBERS} members")
+            _require(market.members < MAX_MEMBERS, f"a market has at most {MAX_MEMBERS} members")
             books.put(MarketRow, MarketRow.key(market.id), replace(market, members=market.members + 1))
         books.put(Member, Member.key(market.id, account), Member(operation.cap))
 

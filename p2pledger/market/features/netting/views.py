@@ -59,8 +59,8 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import rate_text
 
-_MOST_CYCLES: Final = 200
-_MOST_NETS: Final = 5_000
+_MAX_CYCLES: Final = 200
+_MAX_NETS: Final = 5_000
 
 
 def _market(read: Reading, fields: Fields) -> MarketRow:
@@ -179,7 +179,7 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
             members.append(MemberLine(account, member.cap, cover, owes, member.is_in_default))
     is_gross = market.mode is NettingMode.GROSS
     newest = market.cycle - is_gross
-    after = CycleRow.key(cycle_id(market, max(0, newest - _MOST_CYCLES)))
+    after = CycleRow.key(cycle_id(market, max(0, newest - _MAX_CYCLES)))
     keys = (key for key, _ in books.rows(CycleRow, CycleRow.prefix(market.id), after))
     kept = [number for key in keys if (number := int.from_bytes(key[17:21], "big")) <= newest][::-1]
     return NettingMarket(
@@ -214,7 +214,7 @@ def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
         asset, account = key[21:37], key[37:69]
         if not _may_read(read, market, account, asset):
             continue
-        if len(lines) == _MOST_NETS:
+        if len(lines) == _MAX_NETS:
             return CycleNets(market.name, line, tuple(lines), lines[-1].asset + lines[-1].account)
         gross = (row.gives - row.removed_gives, row.takes - row.removed_takes, row.removed_gives, row.removed_takes)
         lines.append(NetLine(account, asset, read.decimals(asset), *gross, row.covered))

@@ -16,7 +16,7 @@ from p2pledger.market.features.obligations.reorganisation import FOLLOWERS
 from p2pledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
 from p2pledger.market.features.obligations.rules import RULES
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Account, Blob
 
@@ -25,7 +25,9 @@ OBLIGATIONS: Final = Feature(
     rows=(Obligation, OwedBy, OwedTo, Collection, Payable, Claimable),
     rules=RULES,
     scheduled_tasks={DueKind.COLLECT_DEBTS: collect_debts},
-    views=(View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Tells.OWN),),
+    views=(
+        View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Visibility.OWN),
+    ),
     indexes=BY_ASSET,
     invariants=(check_obligations,),
     encumbrancers=(Encumbrancer("obligation", Bucket.PAID_IN, Table.OBLIGATIONS, key=Obligation.key),),

@@ -35,7 +35,7 @@ from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 _MAX_SEARCHED_CLAIMS: Final = 64
 

@@ -28,7 +28,7 @@ from p2pledger.market.rule import BlockContext, Refused, Rule, require_amount
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def _require_part(row: Obligation, asset: bytes, amount: int) -> None:

@@ -12,13 +12,13 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.orders import attached_to, name_of
 from p2pledger.market.conditions.parties import Owner, has_role, holder_of, require_party, same_party
-from p2pledger.market.conditions.trades import Trade, check_trade, sale_legs
+from p2pledger.market.conditions.trades import TradeDescription, check_trade, sale_legs
 from p2pledger.market.features.offerings.pricing import cost, price_at
 from p2pledger.market.features.offerings.rows import Subscription, campaign_of, spot_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.move import ask_guards
+from p2pledger.market.move import validate_with_guards
 from p2pledger.market.rule import (
     BlockContext,
     Refused,
@@ -161,10 +161,12 @@ def require_eligible(
     opened_by = OpenOffering if campaign_of(books, identifier) is None else OpenCampaign
     consents = {account: (BidRate if has_rate else Subscribe).code, terms.by: opened_by.code}
     # The amounts were checked with each bid, which binds the investor.
-    check_trade(books, block, Trade(sale_legs(terms.by, account, terms.security, 0, terms.money, 0), consents))
+    check_trade(
+        books, block, TradeDescription(sale_legs(terms.by, account, terms.security, 0, terms.money, 0), consents)
+    )
     delivery = Movement(terms.security, terms.by, spot_of(identifier), account, FREE_SPOT, quantity, Cause.OWNER, 0)
     for side in (terms.by, account):
-        ask_guards(books, block, delivery, side)
+        validate_with_guards(books, block, delivery, side)
 
 
 def refusal_text(refusal: Refused) -> str:

@@ -172,18 +172,18 @@ def _shares(row: OfferingRow, subscription: Subscription, step: int) -> tuple[in
     """
     terms, clearing = row.terms, row.clearing
     if terms.method.gives_one_lot_first:
-        full, asked = terms.lot_units, subscription.quantity - terms.lot_units
+        full, requested = terms.lot_units, subscription.quantity - terms.lot_units
     else:
         full = sum(quantity for rank, quantity in subscription.bids if rank < clearing.rank)
-        asked = dict(subscription.bids).get(clearing.rank, 0)
-    if not asked:
+        requested = dict(subscription.bids).get(clearing.rank, 0)
+    if not requested:
         return full, 0, 0, 0
     pool, demand = clearing.pool, clearing.demand
     if terms.method.gives_one_lot_first:
-        rounded = allotment.share_rounded_half_up(asked, pool, demand, step)
+        rounded = allotment.share_rounded_half_up(requested, pool, demand, step)
     else:
-        rounded = allotment.share_rounded_up(asked, allotment.basis_points_filled(pool, demand), step)
-    return full, *allotment.share_rounded_down(asked, pool, demand, step), rounded
+        rounded = allotment.share_rounded_up(requested, allotment.basis_points_filled(pool, demand), step)
+    return full, *allotment.share_rounded_down(requested, pool, demand, step), rounded
 
 
 def _rank(books: Books, block: BlockContext, identifier: bytes, row: OfferingRow) -> int:

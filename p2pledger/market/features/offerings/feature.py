@@ -14,7 +14,7 @@ from p2pledger.market.features.offerings.invariants import check_offerings
 from p2pledger.market.features.offerings.retention import RETENTIONS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market import offerings as operations
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import Account, AssetName, Reference
@@ -52,23 +52,23 @@ OFFERINGS: Final = Feature(
             "offerings",
             views.offerings,
             (AssetName("security", optional=True), Reference("after", optional=True)),
-            Tells.PUBLIC,
+            Visibility.PUBLIC,
         ),
-        View("offering", views.offering, (Reference("offering"),), Tells.PUBLIC, facts=texts_of),
+        View("offering", views.offering, (Reference("offering"),), Visibility.PUBLIC, facts=texts_of),
         View(
             "campaign",
             views.campaign,
             (Reference("campaign"),),
-            Tells.PUBLIC,
+            Visibility.PUBLIC,
             facts=lambda campaign: texts_of(campaign.offering) | texts_of(campaign),
         ),
         View(
             "subscriptions",
             views.subscription_list,
             (Reference("offering", optional=True), Account("investor", optional=True), CURSOR),
-            Tells.OWN,
+            Visibility.OWN,
         ),
-        View("draw", views.draw, (Reference("offering"), CURSOR), Tells.PUBLIC),
+        View("draw", views.draw, (Reference("offering"), CURSOR), Visibility.PUBLIC),
     ),
     indexes=(),
     invariants=(check_offerings,),

@@ -108,7 +108,7 @@ def _is_eligible(read: Reading, terms: OpenOffering, party: bytes, *, is_campaig
         require_unexpelled(books, [party])
         require_outsider(books, terms, party, is_campaign=is_campaign)
         permissions.require(books, block, party, Subscribe.code, asset=terms.security)
-        claims.judge(books, block, terms.security, party)
+        claims.validate(books, block, terms.security, party)
     except Refused:
         return False
     return all(claims.claim_of(books, block, party, topic) for topic in terms.required)

@@ -32,7 +32,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering, Verdict
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 32

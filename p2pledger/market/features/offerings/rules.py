@@ -11,7 +11,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.holders import is_newcomer
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import require_not_retired
-from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Funding, Trade, check_trade, sale_legs
+from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Funding, TradeDescription, check_trade, sale_legs
 from p2pledger.market.features.offerings import admission
 from p2pledger.market.features.offerings.campaigns import put_campaign, require_campaign
 from p2pledger.market.features.offerings.pricing import funds_for, rank_of
@@ -208,7 +208,7 @@ def _add_bid(
     funds = funds_for(books, terms, new.bids)
     require_no_overflow(0, funds)
     legs = sale_legs(UNKNOWN_COUNTERPARTY, account, terms.security, new.quantity, terms.money, funds)
-    check_trade(books, block, Trade(legs, {account: operation.code}, Funding.PREFUNDED))
+    check_trade(books, block, TradeDescription(legs, {account: operation.code}, Funding.PREFUNDED))
     if more := funds - old.funds:
         spot = spot_of(identifier)
         move(books, block, Movement(terms.money, account, FREE_SPOT, account, spot, more, Cause.OWNER, operation.code))

@@ -22,7 +22,7 @@ from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.postings import delete_posting, fill_quote
 from p2pledger.market.conditions.trades import (
     UNKNOWN_COUNTERPARTY,
-    Trade,
+    TradeDescription,
     TradeLeg,
     check_trade,
     ex_actions,
@@ -51,7 +51,7 @@ from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOf
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, since
+from p2pledger.primitives.schema.schemas import Operation, since
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +126,7 @@ def place_offer(
     if block.time_ms > operation.expires_ms:
         raise Refused(Reason.LATE, "expiry of the offer")
     legs = _legs_of(operation, UNKNOWN_COUNTERPARTY, operation.lots)
-    check_trade(books, block, Trade(legs, {operation.by: operation.code}))
+    check_trade(books, block, TradeDescription(legs, {operation.by: operation.code}))
     spot = Spot(Bucket.ESCROWED, identifier)
     move(
         books,
@@ -213,7 +213,7 @@ class TakeOfferRule:
         if operation.cum_only and any(ex_actions(books, block, row.gives)):
             raise Refused(Reason.LATE, f"{asset_text(row.gives)} is ex")
         consents = {operation.by: operation.code, row.by: PlaceOffer.code}
-        trade = Trade(_legs_of(row, operation.by, operation.lots), consents)
+        trade = TradeDescription(_legs_of(row, operation.by, operation.lots), consents)
         check_trade(books, block, trade)
         given = row.gives_amount * operation.lots
         spot, code = Spot(Bucket.ESCROWED, operation.offer), operation.code

@@ -30,7 +30,7 @@ from p2pledger.market.features.orders.sums import check_bucket_sums, sum_buckets
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.prior_rights import BucketSum, Summed
 from p2pledger.market.holdings.stop import MarketStop
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.orders import Appeal, Order, StopMarket
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -73,11 +73,18 @@ def declare_orders(catalogue: Catalogue) -> Feature:
             DueKind.SUM_BUCKETS: sum_buckets,
         },
         views=(
-            View("orders", views.orders, (Reference("after", optional=True),), Tells.OWN),
-            View("order_records", views.order_records, (Reference("after", optional=True),), Tells.OWN),
-            View("party_orders", views.party_orders, (Account("party"), Reference("after", optional=True)), Tells.OWN),
-            View("frozen_units", views.frozen_units, (views.ACCOUNTS, AssetName("asset", optional=True)), Tells.OWN),
-            View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
+            View("orders", views.orders, (Reference("after", optional=True),), Visibility.OWN),
+            View("order_records", views.order_records, (Reference("after", optional=True),), Visibility.OWN),
+            View(
+                "party_orders",
+                views.party_orders,
+                (Account("party"), Reference("after", optional=True)),
+                Visibility.OWN,
+            ),
+            View(
+                "frozen_units", views.frozen_units, (views.ACCOUNTS, AssetName("asset", optional=True)), Visibility.OWN
+            ),
+            View("explain", views.explain, _EXPLAIN, Visibility.PUBLIC),
         ),
         indexes=(indexes.RELEASES, indexes.ORDERS_NAMING, indexes.APPEALED_ORDERS, indexes.ORDERS_BY_ASSET),
         invariants=(check_orders, check_bucket_sums),

@@ -62,7 +62,7 @@ from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
-_MOST_SPREAD: Final = 512
+_MAX_SPREAD: Final = 512
 """The maximum number of holdings in a freeze that does not catch later credits."""
 _ACCOUNTS_A_UNIT: Final = 16
 MAX_APPEALS: Final = 64
@@ -355,7 +355,7 @@ def _freeze(books: Books, block: BlockContext, identifier: bytes, order: OrderRo
         require_asset(books, converting)  # This defers the order.
     elif order.asset or not converting:
         _spread(books, block, identifier, order, holdings)
-    elif sum(map(len, holdings.values())) > _MOST_SPREAD:
+    elif sum(map(len, holdings.values())) > _MAX_SPREAD:
         raise Refused(Reason.ORDER_TOO_WIDE)
     else:  # The balances are a mix of old and new units, so it holds everything until they can be read.
         row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
@@ -375,7 +375,7 @@ def execute_deferred(catalogue: Catalogue, books: Books, block: BlockContext, re
         return 1
     if deferred is not None:
         _execute_deferred(catalogue, books, block, reference, order, deferred)
-        return _MOST_SPREAD
+        return _MAX_SPREAD
     # Rules version 5 defers only a freeze of all assets.
     if converting := converting_assets(books):
         require_asset(books, converting[0])  # This postpones the task.
@@ -387,7 +387,7 @@ def execute_deferred(catalogue: Catalogue, books: Books, block: BlockContext, re
     except Refused as refusal:
         if refusal.reason is Reason.ORDER_TOO_WIDE:  # It goes on holding everything.
             books.roll_back_to(mark)
-    return _MOST_SPREAD
+    return _MAX_SPREAD
 
 
 def _spread(
@@ -398,7 +398,7 @@ def _spread(
         is_all = quantity == EVERYTHING
         parts = dict.fromkeys(accounts, EVERYTHING) if is_all else parts_to_hold(books, block, order, asset, accounts)
         spread += len(parts)
-        if spread > _MOST_SPREAD:
+        if spread > _MAX_SPREAD:
             raise Refused(Reason.ORDER_TOO_WIDE)
         for account, amount in parts.items():
             row = OrderOver(holds=amount, base=books.holding(asset, account).total)

@@ -67,9 +67,9 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.reasons import Reason
 
-_MOST_LOOKS: Final = 65_536
+_MAX_LOOKS: Final = 65_536
 """The limit on holdings that one order examines: accounts times assets."""
-_MOST_EFFECTS: Final = 512
+_MAX_EFFECTS: Final = 512
 """The limit on spots from which one order takes units."""
 
 
@@ -86,9 +86,9 @@ def holdings_in(books: Books, order: OrderRow, left_out: bytes = b"") -> Iterato
     subject, all_accounts = subject_of(order)
     accounts = [subject]
     if all_accounts:
-        accounts = [*accounts_under(books, subject), *finished_programs_of(books, subject, _MOST_LOOKS + 1)]
-    assets = [order.asset] if order.asset else [asset for asset, _ in islice(books.rows(Asset), _MOST_LOOKS + 1)]
-    if len(accounts) * len(assets) > _MOST_LOOKS:
+        accounts = [*accounts_under(books, subject), *finished_programs_of(books, subject, _MAX_LOOKS + 1)]
+    assets = [order.asset] if order.asset else [asset for asset, _ in islice(books.rows(Asset), _MAX_LOOKS + 1)]
+    if len(accounts) * len(assets) > _MAX_LOOKS:
         raise Refused(Reason.ORDER_TOO_WIDE)
     for asset in assets:
         if asset != left_out and (holding := [each for each in accounts if books.holding(asset, each).total]):
@@ -139,7 +139,7 @@ def seize(
                     left -= part if order.quantity else 0
                     if part:
                         effects.append(Effect(account, asset, bucket, TABLE[bucket, order.power], part))
-                    if len(effects) > _MOST_EFFECTS:
+                    if len(effects) > _MAX_EFFECTS:
                         raise Refused(Reason.ORDER_TOO_WIDE)
                     if not left and is_exact:
                         break
@@ -249,9 +249,9 @@ def _receivers(
     yield account, asset
     if TABLE[spot.bucket, order.power] is Outcome.ATTACHES_TO_PROCEEDS and prior.takers is not None:
         holder = beneficial_owner_of(books, account)
-        for taker in sorted({*prior.takers(books, spot.reference)} - {account}):
-            if beneficial_owner_of(books, taker) == holder:
-                yield taker, EVERY_ASSET
+        for receiver in sorted({*prior.takers(books, spot.reference)} - {account}):
+            if beneficial_owner_of(books, receiver) == holder:
+                yield receiver, EVERY_ASSET
 
 
 def take_free(

@@ -41,7 +41,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import MAX_STOP_MS, Power, StopMarket
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 RESUME_PAGE: Final = 1_024

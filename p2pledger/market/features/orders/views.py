@@ -21,7 +21,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.frozen import MAX_ACCOUNTS, FrozenLine, FrozenUnits
 from p2pledger.primitives.responses.views import Decision, OrderLine, OrderList, OrderRecord, OrderRecords, WeighedLine
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.schema.forms import ListOf, operation_name
+from p2pledger.primitives.schema.schemas import ListOf, operation_name
 
 ACCOUNTS: Final = ListOf("accounts", Account("account"), 1, MAX_ACCOUNTS)
 

@@ -18,7 +18,7 @@ from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, is_valid_country
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class TrustIssuerRule:

@@ -37,7 +37,7 @@ from p2pledger.market.features.parties import (
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.causes import Explanation
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.parties import OpenSubAccount
 from p2pledger.primitives.schema.fields import Account
@@ -63,8 +63,8 @@ PARTIES: Final = Feature(
         DueKind.SEGREGATE_SHARES: sub_accounts.segregate_shares,
     },
     views=(
-        View("sub_accounts", views.sub_accounts, (Account("account"), Account("party")), Tells.OWN),
-        View("customer_holdings", customers.customer_holdings, (Account("party"), CURSOR), Tells.OWN),
+        View("sub_accounts", views.sub_accounts, (Account("account"), Account("party")), Visibility.OWN),
+        View("customer_holdings", customers.customer_holdings, (Account("party"), CURSOR), Visibility.OWN),
     ),
     indexes=(indexes.SHARES,),
     invariants=(),

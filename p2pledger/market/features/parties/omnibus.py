@@ -25,7 +25,7 @@ from p2pledger.market.rule import BlockContext, Refused, Rule, require_amount, r
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class AllocateRule:
@@ -62,7 +62,7 @@ class AllocateRule:
                 raise Refused(Reason.UNKNOWN_PARTY)
         for customer in filter(None, (source, target)) if block.has(Gate.TRADES_CHECKED_ALIKE) else ():
             permissions.require_side(books, block, customer, operation.code, asset, amount, is_customer=True)
-        instruments.judge(books, asset)
+        instruments.validate(books, asset)
         require_unrestricted(books, asset, "reallocation")
         if debited := sub_account_of(books, account, source):
             segregate_if_free(books, block, account, asset, source)
@@ -80,7 +80,7 @@ class AllocateRule:
         else:
             require_unordered(books, block, account, asset, source, amount)
         if holders.is_counted(books, asset):
-            holders.judge(books, block, asset, target or house, amount, source or house)
+            holders.validate(books, block, asset, target or house, amount, source or house)
         if target and block.has(Gate.CUSTOMERS_ARE_OWNERS) and _counts_credits(books, asset, target):
             ensure_sub_account(books, block, account, target)
         credited = sub_account_of(books, account, target)

@@ -24,7 +24,7 @@ from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
 from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.market.parties import DropPermission, SetPermission
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class SetPermissionRule:

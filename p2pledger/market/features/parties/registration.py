@@ -20,7 +20,7 @@ from p2pledger.market.conditions.lookalikes import (
 )
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import (
-    MOST_ACCOUNTS,
+    MAX_ACCOUNTS,
     KeyedAccount,
     Owner,
     PartyAccount,
@@ -46,8 +46,8 @@ from p2pledger.primitives.market.parties import (
     is_valid_lei,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
 """The roles that a depository may grant and revoke. The others are offices, granted by an operator or by a vote."""
@@ -176,8 +176,8 @@ class RegisterAccountRule:
             raise Refused(Reason.BAD_CUSTODY, rule="a party's own account")
         require_fitting(books, operation)
         # An order over a party must be able to reach all of its accounts.
-        if (count := count_accounts(books, block, owner)) >= MOST_ACCOUNTS:
-            raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
+        if (count := count_accounts(books, block, owner)) >= MAX_ACCOUNTS:
+            raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MAX_ACCOUNTS} accounts")
         if owner != account:
             require_free_to_register(books, account)
             orders.require_room_for_account(books, block, owner, count)

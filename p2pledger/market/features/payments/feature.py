@@ -20,7 +20,7 @@ from p2pledger.market.features.payments.invariants import check_payments
 from p2pledger.market.features.payments.retention import RETENTIONS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 
 
@@ -33,7 +33,7 @@ PAYMENTS: Final = Feature(
     rows=(Money, Attestation, rules.Payment, rules.Waiting),
     rules={**money.RULES, **rules.RULES},
     scheduled_tasks={DueKind.PAYMENT_RETRY: rules.retry_payment},
-    views=(View("money_supply", views.money_supply, (), Tells.PUBLIC),),
+    views=(View("money_supply", views.money_supply, (), Visibility.PUBLIC),),
     indexes=(indexes.WAITING_PAYMENTS, indexes.SETTLED_PAYMENTS),
     invariants=(check_payments,),
     encumbrancers=(Encumbrancer("payment", Bucket.PENDING, Table.PAYMENTS, withdraw=rules.cancel_for_order),),

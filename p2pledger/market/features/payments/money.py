@@ -32,8 +32,8 @@ from p2pledger.primitives.market.money import (
 )
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation
 
 
 class AuthoriseMoneyRule:
@@ -62,9 +62,9 @@ class AuthoriseMoneyRule:
         if present is not None and present.kind is not operation.kind:
             raise Refused(Reason.WRONG_MONEY, "base money stays base money, and bank money stays bank money")
         if operation.kind is MoneyKind.BASE:
-            self._judge_base(books, operation, row.issuer)
+            self._validate_base(books, operation, row.issuer)
         else:
-            self._judge_bank(books, operation, row.issuer, row.decimals)
+            self._validate_bank(books, operation, row.issuer, row.decimals)
         changed = replace(
             present or Money(operation.kind),
             reserve_asset=operation.reserve_asset,
@@ -83,7 +83,7 @@ class AuthoriseMoneyRule:
             books.put(Attestation, asset, Attestation(0, block.time_ms, NOBODY, 0))
         set_blocking_flag(books, block, asset, AssetFlag.UNAPPROVED, False)
 
-    def _judge_base(self, books: Books, operation: AuthoriseMoney, issuer: bytes) -> None:
+    def _validate_base(self, books: Books, operation: AuthoriseMoney, issuer: bytes) -> None:
         if operation.reserve_asset or operation.reserve_account or operation.attestor or operation.greatest_age_ms:
             raise Refused(Reason.WRONG_MONEY, "base money has no reserves and no attestor")
         central_bank = holder_of(books, operation.central_bank)
@@ -92,7 +92,7 @@ class AuthoriseMoneyRule:
         if central_bank_of(books, operation.asset[:12]) not in (None, central_bank):
             raise Refused(Reason.WRONG_MONEY, "a currency has one central bank")
 
-    def _judge_bank(self, books: Books, operation: AuthoriseMoney, issuer: bytes, decimals: int) -> None:
+    def _validate_bank(self, books: Books, operation: AuthoriseMoney, issuer: bytes, decimals: int) -> None:
         if not (operation.reserve_asset and operation.reserve_account and operation.attestor):
             raise Refused(Reason.WRONG_MONEY, "bank money has reserves and an attestor")
         require_money(books, operation.reserve_asset, MoneyKind.BASE)

@@ -12,7 +12,7 @@ from p2pledger.market.feature import (
     Receivable,
 )
 from p2pledger.market.features.payments.indexes import WAITING_PAYMENTS
-from p2pledger.market.features.payments.rules import MOST_AT_ONCE, Payment, queue_of
+from p2pledger.market.features.payments.rules import MAX_AT_ONCE, Payment, queue_of
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text, short_line
@@ -51,10 +51,10 @@ def _queue_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     def running_totals(asset: bytes) -> dict[bytes, int]:
         """Return the cumulative amount of a payment queue up to each payment, by identifier.
 
-        The bank gets the whole queue, and a customer only the first ``MOST_AT_ONCE`` payments.
+        The bank gets the whole queue, and a customer only the first ``MAX_AT_ONCE`` payments.
         """
         is_bank = require_asset(read.books, asset).issuer in accounts
-        queue = dict(islice(queue_of(read.books, asset), None if is_bank else MOST_AT_ONCE))
+        queue = dict(islice(queue_of(read.books, asset), None if is_bank else MAX_AT_ONCE))
         return dict(zip(queue, accumulate(queue.values()), strict=True))
 
     for identifier, row in read.queued(WAITING_PAYMENTS, accounts, DueKind.PAYMENT_RETRY):
@@ -75,7 +75,7 @@ def _payment_tasks(
         needed = totals(row.source_asset).get(identifier)
         free = books.holding(money.reserve_asset, money.reserve_account).free
         if needed is None:
-            what += f": at least {MOST_AT_ONCE} payments are before it"
+            what += f": at least {MAX_AT_ONCE} payments are before it"
         elif free < needed:
             what += f": {lacks_text(short_line(read, money.reserve_account, money.reserve_asset, needed, free))}"
             what += " for it and those before it" if needed > row.amount else ""

@@ -47,15 +47,15 @@ from p2pledger.primitives.market.money import CancelPayment, MoneyKind, PayAcros
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 DAY_MS: Final = 86_400_000
 """How long a payment without its own expiry may wait."""
 FIRST_RETRY_MS: Final = 1_000
 """The delay before a queued payment's first retry. It doubles with each attempt."""
-MOST_RETRY_MS: Final = 60_000
+MAX_RETRY_MS: Final = 60_000
 """The longest delay between two attempts to settle a queued payment."""
-MOST_AT_ONCE: Final = 64
+MAX_AT_ONCE: Final = 64
 """The most queued payments that one operation or scheduled task tries to settle."""
 
 
@@ -228,7 +228,7 @@ def _work(books: Books, block: BlockContext, asset: bytes, wanted: bytes = b"") 
     ``wanted``, the refusal is raised instead.
     """
     looked_at = 0
-    for identifier, amount in islice(queue_of(books, asset), MOST_AT_ONCE):
+    for identifier, amount in islice(queue_of(books, asset), MAX_AT_ONCE):
         payment = _require_payment(books, identifier)
         looked_at += 1
         if block.time_ms >= payment.expires_ms:
@@ -275,7 +275,7 @@ def retry_payment(books: Books, block: BlockContext, reference: bytes) -> int:
         cost = _work(books, block, payment.source_asset)
     payment = _require_payment(books, reference)
     if payment.status is PaymentStatus.WAITING:
-        delay_ms = min(MOST_RETRY_MS, FIRST_RETRY_MS << min(payment.tries + 1, 16))
+        delay_ms = min(MAX_RETRY_MS, FIRST_RETRY_MS << min(payment.tries + 1, 16))
         next_ms = block.time_ms + delay_ms
         if payment.expires_ms > block.time_ms:
             next_ms = min(next_ms, payment.expires_ms)

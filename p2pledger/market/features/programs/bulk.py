@@ -29,7 +29,7 @@ def records_in(data: bytes) -> Iterator[tuple[int, bytes]]:
         yield index, data[at - size : at]
 
 
-def told_by(record: bytes) -> Iterator[Movement | Run]:
+def reported_by(record: bytes) -> Iterator[Movement | Run]:
     """Yield the movements and the run of a call that the core executed, as the Python rule appends them to
     ``Books.report_entries``.
     """

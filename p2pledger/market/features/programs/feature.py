@@ -21,7 +21,7 @@ from p2pledger.market.features.programs.rows import (
 )
 from p2pledger.market.features.programs.rules import RULES
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.programs import MAX_DATA_BYTES
 from p2pledger.primitives.schema.fields import Account, Blob, Digest, Number, Text, TimeMs
 
@@ -39,14 +39,23 @@ PROGRAMS: Final = Feature(
         DueKind.CLEAR_PROGRAM: lifecycle.clear,
     },
     views=(
-        View("program", views.program, (_PROGRAM,), Tells.NAMED),
-        View("programs", views.programs, (Account("party", optional=True), Account("after", optional=True)), Tells.OWN),
-        View("program_file", views.program_file, (_PROGRAM, Text("file", 1, 16)), Tells.NAMED),
-        View("program_storage", views.program_storage, (_PROGRAM, Digest("after", optional=True)), Tells.OWN),
-        View("program_receipt", views.program_receipt, (Number("valid_until"), Digest("transaction")), Tells.NAMED),
-        View("program_read", trials.program_read, _READ, Tells.OWN),
-        View("program_simulation", trials.program_simulation, _TRIAL, Tells.OWN),
-        View("program_trace", trials.program_trace, (*_TRIAL, Number("first", 0, trials.MAX_FIRST_STEP)), Tells.OWN),
+        View("program", views.program, (_PROGRAM,), Visibility.NAMED),
+        View(
+            "programs",
+            views.programs,
+            (Account("party", optional=True), Account("after", optional=True)),
+            Visibility.OWN,
+        ),
+        View("program_file", views.program_file, (_PROGRAM, Text("file", 1, 16)), Visibility.NAMED),
+        View("program_storage", views.program_storage, (_PROGRAM, Digest("after", optional=True)), Visibility.OWN),
+        View(
+            "program_receipt", views.program_receipt, (Number("valid_until"), Digest("transaction")), Visibility.NAMED
+        ),
+        View("program_read", trials.program_read, _READ, Visibility.OWN),
+        View("program_simulation", trials.program_simulation, _TRIAL, Visibility.OWN),
+        View(
+            "program_trace", trials.program_trace, (*_TRIAL, Number("first", 0, trials.MAX_FIRST_STEP)), Visibility.OWN
+        ),
     ),
     indexes=(),
     invariants=(check_programs,),

@@ -243,7 +243,7 @@ class Host:
     def permission_gas(self) -> int:
         """Return the gas of one check of the network's permissions: 0 if it has none."""
         if self._permissions is None:
-            self._permissions = len(self.books.encoded_rows(Table.PERMISSIONS, permissions.MOST_PERMISSIONS))
+            self._permissions = len(self.books.encoded_rows(Table.PERMISSIONS, permissions.MAX_PERMISSIONS))
         return READ_GAS + PERMISSION_GAS * self._permissions if self._permissions else 0
 
     def take(self, call: _Call) -> bytes:

@@ -14,7 +14,7 @@ from p2pledger.market.conditions import orders, permissions
 from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.parties import (
-    MOST_ACCOUNTS,
+    MAX_ACCOUNTS,
     Owner,
     PartyAccount,
     holder_of,
@@ -60,7 +60,7 @@ from p2pledger.primitives.market.programs import (
 )
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 DEPLOY_GAS: Final = 100_000
 ACCOUNT_GAS: Final = 250
@@ -92,8 +92,8 @@ class DeployProgramRule:
         if accounts_at(books, address_of(program)):
             raise Refused(Reason.IDENTIFIER_USED)
         _reserve(books, party, 1, operation.slots)
-        if (count := count_accounts(books, block, party)) >= MOST_ACCOUNTS:
-            raise Refused(Reason.PROGRAM_LIMIT, f"a party has at most {MOST_ACCOUNTS} accounts")
+        if (count := count_accounts(books, block, party)) >= MAX_ACCOUNTS:
+            raise Refused(Reason.PROGRAM_LIMIT, f"a party has at most {MAX_ACCOUNTS} accounts")
         orders.require_room_for_account(books, block, party, count)
         if block.has(Gate.SEGREGATED_ASSETS):  # The seizure would skip the new account.
             orders.require_no_party_seizure(books, block, party)

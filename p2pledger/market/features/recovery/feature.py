@@ -14,13 +14,13 @@ from p2pledger.market.features.recovery import indexes, porting, reports, rules,
 from p2pledger.market.features.recovery.causes import CAUSES
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.schema.fields import (
     Account,
     Blob,
     PublicKey,
 )
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 
 _NO_UNITS: Final = NotApplicable("it changes keys and custodians, and a ported holding moves at once")
 
@@ -30,8 +30,8 @@ RECOVERY: Final = Feature(
     rules={**porting.RULES, **rules.RULES},
     scheduled_tasks={DueKind.RECOVERY: rules.complete_recovery, DueKind.GUARDIANS: rules.change_guardians},
     views=(
-        View("recovery", views.recovery, (Account("account"),), Tells.OWN),
-        View("former_keys", views.former_keys, (Account("account"),), Tells.OWN),
+        View("recovery", views.recovery, (Account("account"),), Visibility.OWN),
+        View("former_keys", views.former_keys, (Account("account"),), Visibility.OWN),
         View(
             "account_keys",
             views.account_keys,
@@ -41,7 +41,7 @@ RECOVERY: Final = Feature(
                 ListOf("signatures", Blob("signature", 64, 64), 0, views.MAX_SIGNATURES),
                 CURSOR,
             ),
-            Tells.OWN,
+            Visibility.OWN,
         ),
     ),
     indexes=(indexes.PENDING_RECOVERIES, indexes.GUARDIANS_CHANGES),

@@ -34,7 +34,7 @@ from p2pledger.primitives.market.governance import PortAccount, PortHolding
 from p2pledger.primitives.market.offers import WithdrawOffer
 from p2pledger.primitives.market.parties import Allocate, RegisterAccount
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 MAX_WITHDRAWN: Final = 32
 """The most offers and trading orders that one porting ends. A customer with more ports again."""

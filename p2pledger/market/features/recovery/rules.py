@@ -39,8 +39,8 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import SUSPENDED_POLICY, Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation
 
 _HOUR_MS: Final = 3_600_000
 

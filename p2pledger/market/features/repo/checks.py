@@ -12,7 +12,7 @@ from p2pledger.market.conditions.orders import OrderRow, name_of, orders_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.conditions.retired import require_not_retired
-from p2pledger.market.conditions.trades import Funding, Trade, check_trade, sale_legs
+from p2pledger.market.conditions.trades import Funding, TradeDescription, check_trade, sale_legs
 from p2pledger.market.features.repo.cover import Pledge, Prices, pledges_of
 from p2pledger.market.features.repo.rows import (
     AgreementRow,
@@ -36,7 +36,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.amounts import amount_text
 
-_MOST_DAYS_AHEAD: Final = 36_525
+_MAX_DAYS_AHEAD: Final = 36_525
 
 
 def require(fits: object, what: str) -> None:
@@ -55,21 +55,21 @@ def require_day(calendar: CalendarRow, block: BlockContext, day: int) -> int:
     """Return the day, or today for 0. Refuse unless it is a business day whose cut-off is still to come."""
     today = calendar.day_of(block.time_ms)
     day = day or today
-    require(day <= today + _MOST_DAYS_AHEAD, "the day is more than 100 years ahead")
+    require(day <= today + _MAX_DAYS_AHEAD, "the day is more than 100 years ahead")
     if not calendar.is_business_day(day) or block.time_ms > calendar.cut_off_ms(day):
         raise Refused(Reason.BAD_REPO, calendar.next_open(day, block.time_ms))
     return day
 
 
 def require_eligible(
-    books: Books, block: BlockContext, terms: AgreeRepoTerms, giver: bytes, asset: bytes, units: int
+    books: Books, block: BlockContext, terms: AgreeRepoTerms, deliverer: bytes, asset: bytes, units: int
 ) -> None:
     """Refuse collateral unless the agreement lists it and the other side, which may come to own it, may hold it."""
     require(any(each.asset == asset for each in terms.eligible), "the agreement does not list the asset as eligible")
     require(not require_asset(books, asset).flags & AssetFlag.MATURED, f"{asset_text(asset)} has matured")
     require_unrestricted(books, asset, "collateral")
-    taker = terms.other if giver == terms.by else terms.by
-    holders.judge(books, block, asset, holder_of(books, taker), units, giver=holder_of(books, giver))
+    receiver = terms.other if deliverer == terms.by else terms.by
+    holders.validate(books, block, asset, holder_of(books, receiver), units, deliverer=holder_of(books, deliverer))
 
 
 def require_covered(prices: Prices, missing: int, what: str) -> None:
@@ -111,7 +111,7 @@ def check_repo(books: Books, block: BlockContext, row: RepoRow, before: RepoRow 
     """Check a new repo as a trade, or a repo's new terms. Only their increase over ``before`` must fit the limits."""
     consents = dict.fromkeys((row.seller, row.buyer), OpenRepo.code)
     legs = sale_legs(row.seller, row.buyer, row.asset, row.units, row.money, row.cash)
-    check_trade(books, block, Trade(legs, consents))
+    check_trade(books, block, TradeDescription(legs, consents))
     earlier = {leg.asset: leg.amount for leg in opening_legs(before)} if before else {}
     added = [leg._replace(amount=max(0, leg.amount - earlier.get(leg.asset, 0))) for leg in opening_legs(row)]
-    check_trade(books, block, Trade(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))
+    check_trade(books, block, TradeDescription(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))

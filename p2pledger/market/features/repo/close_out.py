@@ -71,7 +71,7 @@ from p2pledger.primitives.market.repos import (
     agreement_id,
 )
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import BILLION, NO_RATE, rate_text
 
 _PRICE: Final = re.compile(r"[0-9]+(\.[0-9]+)?")

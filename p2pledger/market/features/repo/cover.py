@@ -54,12 +54,12 @@ class Prices:
     ) -> None:
         self.books, self.block, self.terms = books, block, terms
         self.day = require_calendar(books, terms.calendar).day_of(block.time_ms)
-        told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
+        reported = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
         row = books.row(AgreementRow, AgreementRow.key(terms.id)) or AgreementRow(terms)
         received, needs_currency = row.received, is_new or row.needs_currency
         self._valuation = Valuation(
             books,
-            told,
+            reported,
             terms.money,
             self.day,
             received,

@@ -44,10 +44,10 @@ class Delivery:
     steps: list[tuple[BusinessCause, RepoRow | DebtRow]] = field(default_factory=list)
     """The repo events that the delivery settles, for account statements. Margin movements have no entry."""
 
-    def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
-        """Add a transfer from ``giver`` to ``taker``. A negative amount goes the other way."""
-        self.owned[asset, giver] -= amount
-        self.owned[asset, taker] += amount
+    def transfer(self, asset: bytes, deliverer: bytes, receiver: bytes, amount: int) -> None:
+        """Add a transfer from ``deliverer`` to ``receiver``. A negative amount goes the other way."""
+        self.owned[asset, deliverer] -= amount
+        self.owned[asset, receiver] += amount
 
     def pledge(self, asset: bytes, account: bytes, reference: bytes, amount: int) -> None:
         """Add a pledge under a reference. A negative amount is a release."""
@@ -107,12 +107,12 @@ class Delivery:
                 spot = Spot(Bucket.PLEDGED, reference)
                 yield Movement(asset, account, spot, account, FREE_SPOT, -amount, Cause.RETURN, code, purpose)
         left, outturns = dict(sorted(self.owned.items())), self._outturns(books)
-        for asset, giver in left:
-            for taken, taker in left:
-                if taken == asset and (amount := min(-left[asset, giver], left[asset, taker])) > 0:
-                    left[asset, giver] += amount
-                    left[asset, taker] -= amount
-                    terms = asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code, purpose
+        for asset, deliverer in left:
+            for taken, receiver in left:
+                if taken == asset and (amount := min(-left[asset, deliverer], left[asset, receiver])) > 0:
+                    left[asset, deliverer] += amount
+                    left[asset, receiver] -= amount
+                    terms = asset, deliverer, FREE_SPOT, receiver, FREE_SPOT, amount, Cause.OWNER, code, purpose
                     yield Movement(*terms, is_owed=not code, is_outturn=asset in outturns, is_backed=True)
         for (asset, account, reference), amount in pledged:
             if amount > 0:

@@ -63,7 +63,7 @@ from p2pledger.primitives.market.repos import (
 )
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.rates import NO_RATE
 
 
@@ -398,7 +398,9 @@ class NovateRepoRule:
                     require_eligible(books, block, terms, half.seller, asset, 0)
                 elif block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):  # No guard checks an outturn when it is delivered.
                     require_unrestricted(books, asset, "collateral")
-                    holders.judge(books, block, asset, holder_of(books, operation.ccp), 0, holder_of(books, row.seller))
+                    holders.validate(
+                        books, block, asset, holder_of(books, operation.ccp), 0, holder_of(books, row.seller)
+                    )
             for side in (half.seller, half.buyer):
                 require_unordered_side(books, block, terms, side)
             check_repo(books, block, half, half if half.is_running else None)

@@ -21,7 +21,7 @@ from p2pledger.market.features.repo.reorganisation import FOLLOWERS
 from p2pledger.market.features.repo.retention import RETENTIONS
 from p2pledger.market.features.repo.rows import AgreementOf, AgreementRow, DebtRow, RepoRow, RepoUnder, ShortRepo
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -34,8 +34,8 @@ REPO: Final = Feature(
     rules={**opening.RULES, **events.RULES, **close_out.RULES},
     scheduled_tasks={DueKind.REPO: settle_repo, DueKind.REPO_MARGIN: value_agreement, DueKind.REPO_DEBT: collect_debt},
     views=(
-        View("repos", views.repos, (Account("party"), Reference("after", optional=True)), Tells.OWN),
-        View("repo", views.repo, (Reference("repo"),), Tells.OWN),
+        View("repos", views.repos, (Account("party"), Reference("after", optional=True)), Visibility.OWN),
+        View("repo", views.repo, (Reference("repo"),), Visibility.OWN),
     ),
     indexes=(indexes.LATE_REPOS, indexes.WAITING_AGREEMENTS, indexes.REPO_DEBTS, *indexes.BY_ASSET),
     invariants=(check_repos,),

@@ -58,9 +58,9 @@ from p2pledger.primitives.market.repos import (
 )
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
-_MOST_PIECES: Final = 64
+_MAX_PIECES: Final = 64
 
 
 class AgreeRepoTermsRule:
@@ -161,7 +161,7 @@ class OpenRepoRule:
         if operation.kind is RepoKind.TITLE_TRANSFER:  # The buyer owes the securities.
             require_unordered_side(books, block, terms, buyer)
         piece = operation.largest_piece or units
-        require(units <= piece * _MOST_PIECES, f"more than {_MOST_PIECES} pieces")
+        require(units <= piece * _MAX_PIECES, f"more than {_MAX_PIECES} pieces")
         for number, first in enumerate(range(0, units, piece)):
             last = min(first + piece, units)
             share = cash * last // units - cash * first // units

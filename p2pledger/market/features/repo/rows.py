@@ -38,10 +38,10 @@ from p2pledger.primitives.market.repos import (
     agreement_id,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import SchemaRecord, since
+from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
-MOST_OPEN: Final = 256
+MAX_OPEN: Final = 256
 """The limit on open repos under one agreement. A valuation and a close-out read all of them at once."""
 _MIN_OPEN_TO_WAIT: Final = 16
 _WAIT_PER_REPO_MS: Final = 1_000
@@ -386,8 +386,8 @@ def repos_under(books: Books, agreement: bytes) -> list[RepoRow]:
 
 
 def debts_under(books: Books, agreement: bytes) -> list[DebtRow]:
-    """Return an agreement's first ``MOST_OPEN`` debts. Further ones are still collected, but not netted."""
-    found = islice(books.rows(DebtRow, DebtRow.prefix(agreement[:16])), MOST_OPEN)
+    """Return an agreement's first ``MAX_OPEN`` debts. Further ones are still collected, but not netted."""
+    found = islice(books.rows(DebtRow, DebtRow.prefix(agreement[:16])), MAX_OPEN)
     return [row for _, row in found if row.agreement == agreement]
 
 
@@ -466,7 +466,7 @@ def put_repo(books: Books, block: BlockContext, row: RepoRow, not_before_ms: int
     opened = row.is_open - (before is not None and before.is_open)
     if opened:
         books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)
-    if agreement.open_count + opened > MOST_OPEN:
-        raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
+    if agreement.open_count + opened > MAX_OPEN:
+        raise Refused(Reason.BAD_REPO, f"more than {MAX_OPEN} repos would be open under the agreement")
     agreement = replace(agreement.after_outage(books, block), open_count=agreement.open_count + opened)
     put_agreement(books, agreement, revaluation_ms(books, block, agreement))

@@ -20,7 +20,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.restrictions import put_restriction, restriction_of
-from p2pledger.market.conditions.trades import Trade, note_cum_claims, note_ex_claims, sale_legs
+from p2pledger.market.conditions.trades import TradeDescription, note_cum_claims, note_ex_claims, sale_legs
 from p2pledger.market.features.restrictions.rows import (
     FIRST,
     LAST,
@@ -166,7 +166,7 @@ def _exchange(
                 side = source.side if refusal.reason is Reason.ORDER_STOPS else Side.BUY
             return side, truncate_rule_name(refusal.rule or refusal.reason.title)
     legs = sale_legs(seller[1].account, buyer[1].account, row.asset, quantity, row.money, payment)
-    trade = Trade(legs, {buyer[1].account: AcceptSale.code}, priced_ms=row.priced_ms)
+    trade = TradeDescription(legs, {buyer[1].account: AcceptSale.code}, priced_ms=row.priced_ms)
     try:
         note_cum_claims(books, block, trade)
     except Refused as refusal:

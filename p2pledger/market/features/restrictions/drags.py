@@ -85,7 +85,7 @@ def _require_allowed(books: Books, block: BlockContext, restriction: Restriction
         raise Refused(Reason.BAD_SALE, "not funded: shares or options were added after the bid")
     buyer = holder_of(books, row.buyer)
     others = circulating(books, row.asset) - holders.sum_of(books, row.asset, buyer).amount
-    holders.judge(books, block, row.asset, buyer, others, row.company)
+    holders.validate(books, block, row.asset, buyer, others, row.company)
 
 
 class ProposeDragRule(SignedBy):

@@ -23,7 +23,7 @@ from p2pledger.market.features.restrictions.rows import (
     SaleTo,
 )
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market import restrictions as operations
 from p2pledger.primitives.market.buckets import Bucket
@@ -58,9 +58,9 @@ RESTRICTIONS: Final = Feature(
     },
     scheduled_tasks={DueKind.SALE: advance_sale},
     views=(
-        View("restrictions", views.restrictions, (AssetName("asset"),), Tells.PUBLIC),
-        View("sale", views.sale, (Reference("sale"),), Tells.OWN, facts=views.sale_facts),
-        View("sales", views.sales, (Account("party"), Blob("after", 0, 32)), Tells.OWN),
+        View("restrictions", views.restrictions, (AssetName("asset"),), Visibility.PUBLIC),
+        View("sale", views.sale, (Reference("sale"),), Visibility.OWN, facts=views.sale_facts),
+        View("sales", views.sales, (Account("party"), Blob("after", 0, 32)), Visibility.OWN),
     ),
     indexes=(),
     invariants=(check_restrictions,),

@@ -18,7 +18,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import missing
-from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Funding, Trade, check_trade, sale_legs
+from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Funding, TradeDescription, check_trade, sale_legs
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -31,7 +31,7 @@ from p2pledger.primitives.market.restrictions import AcceptSale
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 _RANK_BYTES: Final = 15
@@ -270,7 +270,7 @@ def join(books: Books, block: BlockContext, row: SaleRow, participant: Participa
     price = value_of(books, row, amount, rounds_up=True)
     sides = (UNKNOWN_COUNTERPARTY, account) if side is Side.BUY else (account, UNKNOWN_COUNTERPARTY)
     legs = sale_legs(*sides, asset, amount, row.money, price)
-    check_trade(books, block, Trade(legs, {account: operation}, Funding.PREFUNDED))
+    check_trade(books, block, TradeDescription(legs, {account: operation}, Funding.PREFUNDED))
     if side is Side.BUY:
         asset, amount = row.money, price
         require_no_overflow(0, amount)

@@ -107,7 +107,7 @@ def require_open(books: Books, block: BlockContext, operation: Any, *phases: Pha
 
 
 def _require_may_buy(books: Books, block: BlockContext, row: SaleRow, account: bytes, quantity: int) -> None:
-    holders.judge(books, block, row.asset, holder_of(books, account), quantity, holder_of(books, row.seller))
+    holders.validate(books, block, row.asset, holder_of(books, account), quantity, holder_of(books, row.seller))
 
 
 def _investor_weight(books: Books, row: SaleRow, account: bytes) -> int:

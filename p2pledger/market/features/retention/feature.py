@@ -17,7 +17,7 @@ from p2pledger.market.features.retention.views import retirement
 from p2pledger.market.features.settlement.fails.parts import PieceOf
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.packed import MAX_ENTRIES
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext
 
 PAGE_COST: Final = 4
@@ -77,7 +77,7 @@ RETENTION: Final = Feature(
     ),
     rules={},
     scheduled_tasks={},
-    views=(View("retirement", retirement, (), Tells.PUBLIC),),
+    views=(View("retirement", retirement, (), Visibility.PUBLIC),),
     indexes=(),
     invariants=(check_pages,),
     encumbrancers=_NO_BUSINESS,

@@ -34,7 +34,7 @@ from p2pledger.market.conditions.retired import LAST_DAY, Cancellation, remember
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, rank_of
 from p2pledger.market.features.netting.guarantees import Guarantee
-from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, side_id
+from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, side_id
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting, sighting_key
 from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.entry.rejections import rejection_of
@@ -156,7 +156,7 @@ def _has_claims(books: Books, key: bytes, row: InstructionRow) -> bool:
     if any(any(books.rows(kind, kind.prefix(key))) for kind in (Penalty, MarketClaim, LateLeg)):
         return True
     market = calendar_key(row.calendar)
-    if row.leg_count > MOST_NETTED_LEGS or not any(books.rows(Guarantee, Guarantee.prefix(market))):
+    if row.leg_count > MAX_NETTED_LEGS or not any(books.rows(Guarantee, Guarantee.prefix(market))):
         return False
     accounts = {account for leg in legs_of(books, key) for account in (leg.giver, leg.taker)}
     return any(books.row(Guarantee, Guarantee.key(market, account, key)) is not None for account in accounts)

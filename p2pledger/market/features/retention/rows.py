@@ -11,7 +11,7 @@ from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 
 @dataclass(frozen=True, slots=True)

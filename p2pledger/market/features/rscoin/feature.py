@@ -12,7 +12,7 @@ from p2pledger.market.features.rscoin import views
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote, Scheme, reserve_spot
 from p2pledger.market.features.rscoin.rules import RULES
 from p2pledger.market.holdings.buckets import amount_in
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_text
@@ -66,14 +66,14 @@ RSCOIN: Final = Feature(
     rules=RULES,
     scheduled_tasks={},
     views=(
-        View("rscoin", views.rscoin, (AssetName("asset"),), Tells.PUBLIC),
-        View("rscoin_monies", views.rscoin_monies, (), Tells.PUBLIC),
-        View("rscoin_entries", views.rscoin_entries, (AssetName("asset"), Number("first")), Tells.OWN),
+        View("rscoin", views.rscoin, (AssetName("asset"),), Visibility.PUBLIC),
+        View("rscoin_monies", views.rscoin_monies, (), Visibility.PUBLIC),
+        View("rscoin_entries", views.rscoin_entries, (AssetName("asset"), Number("first")), Visibility.OWN),
         View(
             "rscoin_redemption",
             views.rscoin_redemption,
             (AssetName("asset"), Account("account"), Number("amount")),
-            Tells.OWN,
+            Visibility.OWN,
         ),
     ),
     indexes=(),

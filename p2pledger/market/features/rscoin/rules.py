@@ -49,7 +49,7 @@ from p2pledger.primitives.market.rscoin import (
     shard_of,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 _LISTED_EXPULSIONS: Final = SHARD_SIZE * MAX_SHARDS

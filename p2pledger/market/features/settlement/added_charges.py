@@ -35,7 +35,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.move import ask_guards, move
+from p2pledger.market.move import move, validate_with_guards
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -188,7 +188,7 @@ def _pay_charge(books: Books, block: BlockContext, identifier: bytes, charge: Le
     payment = Movement(money, payer, spot, payee, FREE_SPOT, amount, Cause.OWNER, 0)
     try:
         move(books, block, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, 0))
-        ask_guards(books, block, payment, payee)
+        validate_with_guards(books, block, payment, payee)
         holders.promise(books, money, payee, amount)
         move(books, block, replace(payment, cause=Cause.SETTLEMENT))
     except Refused:

@@ -217,11 +217,11 @@ def merge_pair(
     by_firm = block.has(Gate.FIRMS_MATCH)
     tail = with_due(books, follower, tail, None, 0)
     same_legs = head.legs_digest == tail.legs_digest
-    for account, said in list(participants_of(books, follower)):
+    for account, affirmation in list(participants_of(books, follower)):
         # The sender's firm accepts the counterpart within the tolerance. Others affirmed only the legs that they saw.
         is_own = by_firm and holder_of(books, account) == holder_of(books, tail.by)
-        agrees = account == tail.by or (said.affirmed and (same_legs or is_own))
-        head = carry(books, principal, head, account, AffirmationRow(agrees, said.held))
+        agrees = account == tail.by or (affirmation.affirmed and (same_legs or is_own))
+        head = carry(books, principal, head, account, AffirmationRow(agrees, affirmation.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
     calendar = require_calendar(books, head.calendar)
     block.effort.is_unusual |= bool(head.transformed_ms or tail.transformed_ms)
@@ -260,12 +260,14 @@ def is_seller(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool
     return False
 
 
-def carry(books: Books, identifier: bytes, row: InstructionRow, account: bytes, said: AffirmationRow) -> InstructionRow:
+def carry(
+    books: Books, identifier: bytes, row: InstructionRow, account: bytes, affirmation: AffirmationRow
+) -> InstructionRow:
     """Copy a participant's affirmation and hold from the following instruction of a pair to the principal."""
     row = with_participant(books, identifier, row, account, affirmed=False)
     key = affirmation_key(identifier, account)
     present = require_participant(books, identifier, account)
-    now = AffirmationRow(present.affirmed or said.affirmed, present.held or said.held, present.cancels)
+    now = AffirmationRow(present.affirmed or affirmation.affirmed, present.held or affirmation.held, present.cancels)
     books.put(AffirmationRow, key, now)
     return replace(
         row,

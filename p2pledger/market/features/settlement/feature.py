@@ -64,7 +64,7 @@ from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
 from p2pledger.market.features.settlement.queue.serving import serve_queue
 from p2pledger.market.features.settlement.queue.waking import requeue_blocked_page, requeue_page
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
-from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
+from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, receivers_of
 from p2pledger.market.features.settlement.views import breaks, reports
 from p2pledger.market.features.settlement.views import instruction_views as views
 from p2pledger.market.features.settlement.views.affirming import affirmation
@@ -77,7 +77,7 @@ from p2pledger.market.features.settlement.views.sides import side_status
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import Pass
 from p2pledger.market.reading.access import PAGE
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -131,38 +131,40 @@ SETTLEMENT: Final = Feature(
         DueKind.REVIEW_UNMATCHED: review_unmatched,
     },
     views=(
-        View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),
-        View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Tells.OWN),
-        View("instruction_charges", views.instruction_charges, _INSTRUCTION, Tells.OWN),
-        View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Tells.OWN),
-        View("side_status", side_status, _INSTRUCTION, Tells.OWN),
-        View("side_answers", side_answers, (SIDES,), Tells.OWN),
-        View("instruction_entries", instruction_entries, (SIDES,), Tells.OWN),
-        View("place_of_trade", place_of_trade, _INSTRUCTION, Tells.OWN),
-        View("venue_names", venue_names, (AssetName("asset"),), Tells.PUBLIC),
-        View("own_sides", own_sides, _BOOKING, Tells.OWN),
+        View("instruction", views.instruction, _INSTRUCTION, Visibility.OWN),
+        View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Visibility.OWN),
+        View("instruction_charges", views.instruction_charges, _INSTRUCTION, Visibility.OWN),
+        View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Visibility.OWN),
+        View("side_status", side_status, _INSTRUCTION, Visibility.OWN),
+        View("side_answers", side_answers, (SIDES,), Visibility.OWN),
+        View("instruction_entries", instruction_entries, (SIDES,), Visibility.OWN),
+        View("place_of_trade", place_of_trade, _INSTRUCTION, Visibility.OWN),
+        View("venue_names", venue_names, (AssetName("asset"),), Visibility.PUBLIC),
+        View("own_sides", own_sides, _BOOKING, Visibility.OWN),
         View(
             "affirmation",
             affirmation,
             (*_INSTRUCTION, *_BOOKING, Text("common_reference", 0, 35), Reference("side", optional=True)),
-            Tells.OWN,
+            Visibility.OWN,
         ),
-        View("trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Tells.OWN),
-        View("rivals", breaks.rivals, (breaks.INSTRUCTIONS,), Tells.OWN),
-        View("default_calendar", breaks.default_calendar, (AssetName("asset"),), Tells.PUBLIC),
-        View("forecast", views.forecast, _INSTRUCTION, Tells.OWN),
-        View("instructions", views.instructions, (_PARTY, *_PAGE), Tells.OWN),
+        View(
+            "trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Visibility.OWN
+        ),
+        View("rivals", breaks.rivals, (breaks.INSTRUCTIONS,), Visibility.OWN),
+        View("default_calendar", breaks.default_calendar, (AssetName("asset"),), Visibility.PUBLIC),
+        View("forecast", views.forecast, _INSTRUCTION, Visibility.OWN),
+        View("instructions", views.instructions, (_PARTY, *_PAGE), Visibility.OWN),
         View(
             "instruction_list",
             views.instruction_list,
             (_PARTY, Account("by", optional=True), Text("reference", 0, 35), *_PAGE),
-            Tells.OWN,
+            Visibility.OWN,
         ),
-        View("venue_report", views.venue_report, (Account("venue"), *_PAGE), Tells.OWN),
-        View("limits", credit_views.limits, (_PARTY, _AFTER_KEY), Tells.OWN),
-        View("fail_rules", fail_views.fail_rules, (Text("calendar", 1, 16),), Tells.PUBLIC),
-        View("penalties", fail_views.penalties, (Account("party"), _AFTER_KEY), Tells.OWN),
-        View("penalty_details", fail_views.penalty_details, (Account("party"), _AFTER_KEY), Tells.OWN),
+        View("venue_report", views.venue_report, (Account("venue"), *_PAGE), Visibility.OWN),
+        View("limits", credit_views.limits, (_PARTY, _AFTER_KEY), Visibility.OWN),
+        View("fail_rules", fail_views.fail_rules, (Text("calendar", 1, 16),), Visibility.PUBLIC),
+        View("penalties", fail_views.penalties, (Account("party"), _AFTER_KEY), Visibility.OWN),
+        View("penalty_details", fail_views.penalty_details, (Account("party"), _AFTER_KEY), Visibility.OWN),
     ),
     indexes=(
         indexes.PARTICIPATIONS,
@@ -183,7 +185,7 @@ SETTLEMENT: Final = Feature(
     ),
     invariants=(check_settlement, check_queue, check_cover_checks),
     encumbrancers=(
-        Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=takers_of),
+        Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=receivers_of),
         Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),
     ),
     tasks=reports.tasks,

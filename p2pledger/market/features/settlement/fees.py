@@ -27,7 +27,7 @@ from p2pledger.primitives.market.instructions import (
     legs_digest,
     terms_digest,
 )
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 
 
 def hidden_legs(scope: Reader, books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[int]:

@@ -79,8 +79,8 @@ def cut_former_legs(
     passed, kept = [], []
     for each in former_legs(books, identifier, row):
         leg, amount = each.leg, each.leg.amount * quantity // whole
-        giver, taker = heirs.get(leg.giver, leg.giver), heirs.get(leg.taker, leg.taker)
-        passed.append(replace(each, leg=replace(leg, giver=giver, taker=taker, amount=amount)))
+        deliverer, receiver = heirs.get(leg.giver, leg.giver), heirs.get(leg.taker, leg.taker)
+        passed.append(replace(each, leg=replace(leg, giver=deliverer, taker=receiver, amount=amount)))
         kept.append(replace(each, leg=replace(leg, amount=leg.amount - amount)))
     put_former_legs(books, piece, passed)
     put_former_legs(books, identifier, kept)

@@ -109,7 +109,7 @@ def owners_of(books: Books, identifier: bytes, obstacle: Obstacle) -> list[bytes
 
 
 def holders_of(books: Books, identifier: bytes) -> list[bytes]:
-    return [account for account, said in participants_of(books, identifier) if said.held]
+    return [account for account, affirmation in participants_of(books, identifier) if affirmation.held]
 
 
 def short_leg_of(refusal: Refused) -> int | None:

@@ -120,9 +120,9 @@ def _release_bonus(
     spot, reserved = Spot(Bucket.SETTLING, identifier), _Amounts()
     for leg, from_proceeds in zip(legs, paid_from_proceeds(legs), strict=True):
         reserved[leg.giver, leg.asset] += leg.amount - from_proceeds
-    for giver in dict.fromkeys(leg.giver for leg in legs if leg.asset == change.asset):
-        for asset, amount in change.in_spot(books, giver, spot).items():
-            _release(books, block, giver, asset, spot, max(0, amount - reserved[giver, asset]))
+    for deliverer in dict.fromkeys(leg.giver for leg in legs if leg.asset == change.asset):
+        for asset, amount in change.in_spot(books, deliverer, spot).items():
+            _release(books, block, deliverer, asset, spot, max(0, amount - reserved[deliverer, asset]))
 
 
 def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:
@@ -130,7 +130,7 @@ def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sell
 
     The buyer then bears the loss if rights lapse.
     """
-    holding = {account for account, said in participants_of(books, identifier) if said.held}
+    holding = {account for account, affirmation in participants_of(books, identifier) if affirmation.held}
     is_buyers = holding.isdisjoint(sellers) and (row.reason is IsoReason.MONY or bool(holding))
     return row.settlement is Settlement.FAILING and is_buyers
 
@@ -165,17 +165,19 @@ def _follow_lock(
             numbers.setdefault(leg.giver, []).append(at)
         else:
             unchanged[leg.giver, leg.asset] += leg.amount - from_proceeds[at]
-    for giver, own in numbers.items():
+    for deliverer, own in numbers.items():
         total, seen = sum(legs[at].amount for at in own), 0
         called = total
         if change.terms.kind is ReorganisationKind.PARTIAL_CALL:
-            called -= amount_in(books, change.asset, giver, spot)
-        reserved.update({(giver, asset): amount for asset, amount in change.outturn(total, called).items()})
+            called -= amount_in(books, change.asset, deliverer, spot)
+        reserved.update({(deliverer, asset): amount for asset, amount in change.outturn(total, called).items()})
         for at in own:
             units = legs[at].amount
             outturns[at] = change.outturn(units, (seen + units) * called // total - seen * called // total)
             seen += units
-    sides = sorted({*unchanged, *((giver, asset) for giver in numbers for asset in (change.asset, *change.others))})
+    sides = sorted(
+        {*unchanged, *((deliverer, asset) for deliverer in numbers for asset in (change.asset, *change.others))}
+    )
     there = {side: amount_in(books, side[1], side[0], spot) for side in sides}
     debts = []
     for at, amounts in outturns.items():

@@ -38,7 +38,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import ALLOCATED, NOVATED
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""
@@ -391,7 +391,7 @@ def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
     return legs
 
 
-def takers_of(books: Books, identifier: bytes) -> set[bytes]:
+def receivers_of(books: Books, identifier: bytes) -> set[bytes]:
     """Return the receivers of an instruction's legs."""
     return {leg.taker for leg in legs_of(books, identifier)}
 

@@ -67,7 +67,7 @@ from p2pledger.market.features.settlement.fails.outages import (
     with_another_day,
 )
 from p2pledger.market.features.settlement.fails.parts import (
-    Trade,
+    SplittableTrade,
     cut_off_part,
     greatest_part,
     may_allow_parts,
@@ -119,8 +119,8 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Affirm, Instruct, LockInstruction, Origin, Settle
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation
 
 Attempt: TypeAlias = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
 """Tries to settle an instruction. On failure it writes nothing, and returns the refusal."""
@@ -148,7 +148,9 @@ def _locked_day(calendar: CalendarRow, row: InstructionRow, block: BlockContext)
     return settlement_day(calendar, calendar.business_day_from(day), block.as_of_ms, block.rules_version)
 
 
-def _judged(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+def _validate_senders(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> bool:
     """Check the venue and the permissions of senders and deliverers. Return whether any guard applies.
 
     Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
@@ -178,9 +180,9 @@ def _judged(books: Books, block: BlockContext, identifier: bytes, row: Instructi
             require_on(books, asset, holder_of(books, row.by))
         for maker in makers:
             permissions.require(books, block, maker, Instruct.code, asset=asset, amount=amount)
-    for (giver, asset), amount in given.items():
-        if giver not in makers:
-            permissions.require(books, block, giver, Affirm.code, asset=asset, amount=amount)
+    for (deliverer, asset), amount in given.items():
+        if deliverer not in makers:
+            permissions.require(books, block, deliverer, Affirm.code, asset=asset, amount=amount)
     check_trade(books, block, describe_instruction(row, agreed))
     if block.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
         flags &= ~AssetFlag.CLAIMS.value
@@ -194,7 +196,7 @@ def _require_lockable(books: Books, block: BlockContext, row: InstructionRow) ->
     return calendar, _locked_day(calendar, row, block)
 
 
-def judge_instruction(
+def validate_instruction(
     books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: bytes = bytes(32)
 ) -> bool:
     """Raise Refused unless the instruction may settle now, ignoring holdings. Return whether any guard applies.
@@ -203,7 +205,7 @@ def judge_instruction(
     """
     calendar, day = _require_lockable(books, block, row)
     _require_opened(block, row.calendar, calendar.opening_ms(day))
-    return _judged(books, block, identifier, row, legs)
+    return _validate_senders(books, block, identifier, row, legs)
 
 
 def lock_instruction(
@@ -214,7 +216,7 @@ def lock_instruction(
     calendar, day = _require_lockable(books, block, row)
     row = with_redemptions(books, block, identifier, row)
     legs = legs_of(books, identifier)
-    guarded = _judged(books, block, identifier, row, legs)
+    guarded = _validate_senders(books, block, identifier, row, legs)
     draw_commitments(books, block, identifier, row, operation)
     _reserve(books, block, identifier, legs, operation)
     if guarded:
@@ -283,10 +285,10 @@ def _reserve_legs(
     given: dict[tuple[bytes, bytes], list[int]] = {}
     for index, leg in legs.items():
         given.setdefault((leg.giver, leg.asset), []).append(index)
-    for (giver, asset), indexes in given.items():
+    for (deliverer, asset), indexes in given.items():
         amount = sum(legs[index].amount for index in indexes)
         try:
-            move(books, block, Movement(asset, giver, FREE_SPOT, giver, spot, amount, Cause.OWNER, operation))
+            move(books, block, Movement(asset, deliverer, FREE_SPOT, deliverer, spot, amount, Cause.OWNER, operation))
         except Refused as refusal:
             at = _short_leg(books, legs, indexes) if refusal.reason is Reason.INSUFFICIENT_FREE else indexes[0]
             raise LegRefused(refusal, at, require_asset(books, asset).kind) from None
@@ -416,14 +418,14 @@ def settle_part(
     block: BlockContext,
     identifier: bytes,
     row: InstructionRow,
-    trade: Trade,
+    trade: SplittableTrade,
     quantity: int,
     operation: int,
 ) -> None:
     """Settle ``quantity`` units of an unlocked trade, and write the remainder. It refuses as ``settle_instruction``."""
     _require_ready(block, row)
     # A limit on the size of a trade applies to the whole trade, not to the part.
-    _judged(books, block, identifier, row, trade.legs)
+    _validate_senders(books, block, identifier, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
     books.report_entries.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
     settle_instruction(books, block, part, require_instruction(books, part), operation)
@@ -679,9 +681,9 @@ def _is_whole(books: Books, identifier: bytes) -> bool:
 def _give_back(books: Books, block: BlockContext, identifier: bytes) -> None:
     """Return the remaining reserved units to their owners. No regulatory order prevents that."""
     spot = Spot(Bucket.SETTLING, identifier)
-    for (giver, asset), (_, there) in _reserved(books, identifier).items():
+    for (deliverer, asset), (_, there) in _reserved(books, identifier).items():
         if there:
-            move(books, block, Movement(asset, giver, spot, giver, FREE_SPOT, there, Cause.RETURN, 0))
+            move(books, block, Movement(asset, deliverer, spot, deliverer, FREE_SPOT, there, Cause.RETURN, 0))
     for leg in legs_of(books, identifier):
         holders.withdraw(books, leg.asset, leg.taker, leg.amount)
 

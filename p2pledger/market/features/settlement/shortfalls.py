@@ -35,10 +35,10 @@ def short_of_legs(
 ) -> tuple[ShortLine, ...]:
     """Return the deliverers whose free and committed units do not cover these legs, where the reader may see them."""
     found = []
-    for (giver, asset), needed in given_by(legs).items():
-        free = read.books.holding(asset, giver).free + committed.get((giver, asset), 0)
-        if free < needed and read.scope.may_read(giver, asset):
-            found.append(short_line(read, giver, asset, needed, free))
+    for (deliverer, asset), needed in given_by(legs).items():
+        free = read.books.holding(asset, deliverer).free + committed.get((deliverer, asset), 0)
+        if free < needed and read.scope.may_read(deliverer, asset):
+            found.append(short_line(read, deliverer, asset, needed, free))
     return tuple(found)
 
 

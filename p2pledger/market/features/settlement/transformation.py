@@ -148,6 +148,9 @@ def _not_held(books: Books, identifier: bytes, row: InstructionRow, legs: Sequen
     committed = committed_to(books, identifier, row)
     return {
         asset
-        for (giver, asset), amount in needed.items()
-        if books.holding(asset, giver).free - allocated(books, giver, asset) + committed.get((giver, asset), 0) < amount
+        for (deliverer, asset), amount in needed.items()
+        if books.holding(asset, deliverer).free
+        - allocated(books, deliverer, asset)
+        + committed.get((deliverer, asset), 0)
+        < amount
     }

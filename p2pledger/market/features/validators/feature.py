@@ -38,7 +38,7 @@ from p2pledger.market.features.validators.staking import (
     forget_stake,
 )
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.reading.readers import Tells
+from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.schema.fields import (
@@ -76,8 +76,8 @@ VALIDATORS: Final = Feature(
     },
     scheduled_tasks={DueKind.FORGET_STAKE: forget_stake},
     views=(
-        View("capacity", capacity, (), Tells.PUBLIC),
-        View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),
+        View("capacity", capacity, (), Visibility.PUBLIC),
+        View("evidence", evidence, (Blob("after", 0, 40),), Visibility.PUBLIC),
     ),
     indexes=(),
     invariants=(check_native_supply, check_ranking, check_total),

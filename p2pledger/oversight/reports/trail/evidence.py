@@ -16,7 +16,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history.marks import OF_INSTRUCTIONS, is_bookkeeping
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import TABLES, Tells
+from p2pledger.market.reading.readers import TABLES, Visibility
 from p2pledger.market.serving import contents
 from p2pledger.oversight.reports.trail.steps import Evidence, Executed, Witness
 from p2pledger.oversight.reports.trail.subject import Subject
@@ -118,4 +118,4 @@ def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> boo
                     return False
             return concerns(then, key[:32], row)
     # A row that is told to whoever can name it must not be listed.
-    return TABLES[table] is not Tells.NAMED and read.scope.may_read_row(table, key)
+    return TABLES[table] is not Visibility.NAMED and read.scope.may_read_row(table, key)

@@ -67,8 +67,8 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.kernels import MerkleTree
 
 _FORMAT: Final = 1
-_MOST_RECORD_BYTES: Final = 256 * 1024 * 1024
-_MOST_ITEMS: Final = 1 << 22
+_MAX_RECORD_BYTES: Final = 256 * 1024 * 1024
+_MAX_ITEMS: Final = 1 << 22
 _Record = tuple[Value, ...]
 _Place = tuple[int, bytes]
 _Prover = Callable[[int, bytes], bytes]
@@ -115,10 +115,10 @@ def read_records(file: IO[bytes]) -> Iterator[_Record]:
         head = file.read(4)
         size = int.from_bytes(head, "big")
         left -= 4 + size
-        if left < 0 or size > _MOST_RECORD_BYTES:
+        if left < 0 or size > _MAX_RECORD_BYTES:
             raise PeerFault("the file is cut off, or is not an audit trail", code="malformed")
         data = file.read(size)
-        record = decode(data, limit_bytes=_MOST_RECORD_BYTES, what="record of a trail")
+        record = decode(data, limit_bytes=_MAX_RECORD_BYTES, what="record of a trail")
         if type(record) is not tuple or not record:
             raise PeerFault("a record is not an array", code="malformed")
         if record[0] == "sum":
@@ -299,7 +299,7 @@ def _step_record(
     )
     changed = tuple((int(table), key) for table, key in evidence.changed)
     rows = _prove(before, evidence.header, evidence.before.seen), _prove(after, child, evidence.after.seen)
-    return "step", int(evidence.has_due_work), changed, len(leaves), transactions, *rows
+    return "step", int(evidence.has_scheduled_tasks), changed, len(leaves), transactions, *rows
 
 
 # --- checking ---------------------------------------------------------------------------------------------------------
@@ -353,11 +353,11 @@ class _Checker:
         head = next(self._records, ("",))
         fields = Fields(head[1:], what="trail", count=5, version=_FORMAT)
         kind, name = fields.text("kind", most=16), fields.text("name", most=256)
-        marks = fields.binaries("marks", most=_MOST_ITEMS)
+        marks = fields.binaries("marks", most=_MAX_ITEMS)
         widths = (12, 16) if kind == "instrument" else (32,)
         if head[0] != "trail" or kind not in KINDS or not marks or any(len(mark) not in widths for mark in marks):
             raise PeerFault("the file does not name the subject of the audit trail", code="malformed")
-        self.subject = Subject(kind, name, marks, frozenset(fields.binaries("holdings", 48, most=_MOST_ITEMS)))
+        self.subject = Subject(kind, name, marks, frozenset(fields.binaries("holdings", 48, most=_MAX_ITEMS)))
         self.after = self.height = 0
         self._followed: dict[_Place, tuple[bytes | None, bytes | None]] = {}
         """For each row whose key names the subject: its value before its first change, and after its latest one."""
@@ -376,7 +376,7 @@ class _Checker:
                 below = None
             elif record[0] == "close" and first and header and not closing:
                 closing, self.after, self.height = header, first.height - 1, header.height - 1
-                rows = Fields(record[1:], what="close", count=1).binaries("rows", most=_MOST_ITEMS)
+                rows = Fields(record[1:], what="close", count=1).binaries("rows", most=_MAX_ITEMS)
                 if subject_of(Books(_state(header, rows)), self.subject.kind, self.subject.marks) != self.subject:
                     raise PeerFault(
                         "the subject that the audit trail names does not match its records", code="wrong_subject"
@@ -443,18 +443,18 @@ def _state(header: Header, rows: Sequence[bytes]) -> Witness:
 
 def _evidence(record: _Record, header: Header, child: Header) -> Evidence:
     fields = Fields(record[1:], what="step", count=6)
-    has_due_work, changed = bool(fields.integer("due", most=1)), set()
-    for item in fields.array("changed", most=_MOST_ITEMS):
+    has_scheduled_tasks, changed = bool(fields.integer("due", most=1)), set()
+    for item in fields.array("changed", most=_MAX_ITEMS):
         place = Fields(item, what="changed row", count=2)
         table = place.integer("table")
         if table not in KEY_WIDTHS or table in BOOKKEEPING:
             raise PeerFault(f"table {table} cannot be part of an audit trail", code="malformed")
         changed.add((Table(table), place.binary("key", KEY_WIDTHS[table])))
     count = fields.integer("count", most=1 << 24)
-    found = [_executed(item, count, child) for item in fields.array("transactions", most=_MOST_ITEMS)]
+    found = [_executed(item, count, child) for item in fields.array("transactions", most=_MAX_ITEMS)]
     transactions = tuple(each for _, each in sorted({each.index: each for each in found}.items()))
-    before, after = (_state(at, fields.binaries("rows", most=_MOST_ITEMS)) for at in (header, child))
-    return Evidence(header, before, after, tuple(sorted(changed)), transactions, has_due_work)
+    before, after = (_state(at, fields.binaries("rows", most=_MAX_ITEMS)) for at in (header, child))
+    return Evidence(header, before, after, tuple(sorted(changed)), transactions, has_scheduled_tasks)
 
 
 def _executed(item: Value, count: int, child: Header) -> Executed:

@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history.marks import BOOKKEEPING, retired_places
-from p2pledger.market.history.report import changed_rows, told
+from p2pledger.market.history.report import changed_rows, reported_items
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
@@ -68,7 +68,7 @@ def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | 
     outcome = block.outcome
 
     def causes(changed: Collection[Place]) -> set[int | None]:
-        found = {index for index, item in told(outcome, block.batches) if _touches(item, subject, changed)}
+        found = {index for index, item in reported_items(outcome, block.batches) if _touches(item, subject, changed)}
         return found if set(changed).isdisjoint(retired_places(outcome)) else {*found, None}
 
     rows = ((row.table, row.key) for row in changed_rows(block.before, outcome.version, without=BOOKKEEPING))

@@ -27,7 +27,7 @@ from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 
 _DEPENDANTS: Final = (Table.LEGS, Table.AFFIRMATIONS)
 """The tables whose rows retire with their instruction. A trail shows only the instruction's retirement."""
@@ -69,7 +69,7 @@ class Executed:
 class Evidence:
     """The rows and transactions of one block that concern the subject of an audit trail.
 
-    ``has_due_work`` is true if scheduled tasks caused some of the changes.
+    ``has_scheduled_tasks`` is true if scheduled tasks caused some of the changes.
     """
 
     header: Header
@@ -77,7 +77,7 @@ class Evidence:
     after: Witness
     changed: tuple[tuple[Table, bytes], ...]
     transactions: tuple[Executed, ...]
-    has_due_work: bool
+    has_scheduled_tasks: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ class Step:
     height: int
     time_ms: int
     block: bytes
-    has_due_work: bool
+    has_scheduled_tasks: bool
     actions: tuple[Action, ...]
     changes: tuple[Change, ...]
     executions: tuple[Execution, ...] = ()
@@ -142,7 +142,13 @@ def step_of(evidence: Evidence, scope: Reader | None = None, subject: Subject | 
             if subject is not None and subject.kind == "contract" and key == ContractRow.key(subject.marks[0]):
                 executions = executions_of(subject.marks[0], header, evidence.before, after)
     return Step(
-        header.height, header.time_ms, header.id, evidence.has_due_work, actions, tuple(changes.values()), executions
+        header.height,
+        header.time_ms,
+        header.id,
+        evidence.has_scheduled_tasks,
+        actions,
+        tuple(changes.values()),
+        executions,
     )
 
 

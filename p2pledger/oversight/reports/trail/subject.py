@@ -37,7 +37,7 @@ from p2pledger.primitives.text.display import to_json_value
 KINDS: Final = ("instrument", "party", "instruction", "contract")
 RECORDS: Final = ("instruction", "contract")
 """The kinds of subject for which the index lists the relevant blocks, so that no others need to be read."""
-_MOST_NAMED: Final = 5
+_MAX_NAMED: Final = 5
 _MAX_NAME: Final = 64
 """The maximum characters of a subject's name, so that it fits the first record of a proof."""
 _MAX_CANDIDATES: Final = 2_000
@@ -158,7 +158,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         why = f"this index begins at height {base}, and knows no instruction that had retired by then" if base else ""
         raise InvalidInput(what, why=why, hint=hint, code="unknown_subject")
     if len(found) > 1:
-        why = ", ".join(f"{each.kind} {to_json_value(each.marks[0])[:17]}" for each in found[:_MOST_NAMED])
+        why = ", ".join(f"{each.kind} {to_json_value(each.marks[0])[:17]}" for each in found[:_MAX_NAMED])
         hint = "Say which with --kind, or give the first digits of the identifier"
         raise InvalidInput(
             f"{text!r} matches {len(found)} different subjects", why=why, hint=hint, code="ambiguous_subject"

@@ -104,7 +104,7 @@ def amount_text(amount: int, decimals: int) -> str:
 cached_price_text: Final = lru_cache(maxsize=4_096)(price_text)
 
 
-async def _ask_node(client: Client, account: bytes, position: Position) -> EventsAnswer:
+async def _query_node(client: Client, account: bytes, position: Position) -> EventsAnswer:
     place = position.height, position.block, position.skip
     with allow_stale():  # Entries are final, and the client leaves a stale node if it knows a better one.
         return decode_reply(
@@ -115,7 +115,7 @@ async def _ask_node(client: Client, account: bytes, position: Position) -> Event
 async def begin_window(client: Client, account: bytes) -> None:
     """Make the node keep the executions of all later blocks. It starts to do so at the first query for them."""
     with suppress(RequestFailed):  # No window has this position, so the node does not wait.
-        await _ask_node(client, account, Position())
+        await _query_node(client, account, Position())
 
 
 class LiveExecutions(Stream[Any]):
@@ -151,7 +151,7 @@ class LiveExecutions(Stream[Any]):
             return await super()._request_page(account, asset)
         self._is_connected, asked_s = False, trio.current_time()
         try:
-            answer = await _ask_node(self._node, account, self._position)
+            answer = await _query_node(self._node, account, self._position)
         except RequestFailed as refusal:
             if refusal.code != "not_recent":
                 raise

@@ -49,7 +49,7 @@ _OF_BOOKS: Final = tags(
 )
 _OF_VENUES: Final = Tag.ExDestination, Tag.SecurityExchange, Tag.MarketID
 _MAX_FOUND: Final = 20_000
-PATIENCE_S: Final = 10.0
+TIMEOUT_S: Final = 10.0
 """How long to wait for the answer to a read-only request."""
 _RETRY_S: Final = 0.2
 _INDEX_AWAY: Final = ("cannot_connect", "index_behind", "no_index", "too_few_indexes")
@@ -205,15 +205,15 @@ class Market:
         isin: dict[int, Value] = {Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if is_valid_isin(code) else {}
         return {Tag.Symbol: line.symbol, **isin, Tag.SecurityExchange: self.code_of(line.venue)}
 
-    async def patiently(self, ask: Callable[[], Awaitable[_T]]) -> _T:
-        """Call ``ask``, and retry while the client changes nodes. Raises Refusal instead of the client's errors."""
+    async def patiently(self, query: Callable[[], Awaitable[_T]]) -> _T:
+        """Call ``query``, and retry while the client changes nodes. Raises Refusal instead of the client's errors."""
         failure: Exception | None = None
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_after(TIMEOUT_S):
             while True:
                 try:
                     if isinstance(failure, ConnectionLost):
                         await self.client.reconnect()
-                    return await ask()
+                    return await query()
                 except (Refusal, Reject, StorageFailed):
                     raise
                 except P2PLedgerError as error:

@@ -62,7 +62,7 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import TradingOrderLine
 from p2pledger.primitives.responses.views import InstructionStatement
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
 from p2pledger.services.fix.gateway.market import Market, is_transient
@@ -84,7 +84,7 @@ from p2pledger.services.fix.message import Message, Reject
 from p2pledger.services.fix.tags import Tag
 
 MAX_ROUND: Final = 512
-_PATIENCE_S: Final = 3_600.0
+_TIMEOUT_S: Final = 3_600.0
 _CATCH_UP_S: Final = 20.0
 _RESUBMIT_S: Final = 0.1
 _DRAFT_S: Final = 1.0
@@ -365,7 +365,7 @@ class Rounds:
     async def _submit(self, signed: Sequence[Request]) -> None:
         market = self._market
         transactions = [OutboxEntry(each.transaction_id, each.signed) for each in signed]
-        outcomes = await market.client.submit_outbox_entries(transactions, timeout_s=_PATIENCE_S)
+        outcomes = await market.client.submit_outbox_entries(transactions, timeout_s=_TIMEOUT_S)
         if refusals := {outcome.code for outcome in outcomes} - {Reason.OK}:
             self._draft = None
         if Reason.IDENTIFIER_USED in refusals:

@@ -124,8 +124,8 @@ def _is_venue(directory: Path, party: str) -> bool:
     remote = RemoteNetwork(directory)
     account = remote.consortium.account(party)
 
-    async def ask() -> bool:
+    async def query() -> bool:
         async with remote.connect() as client:
             return "venue" in (await client.party(account)).roles
 
-    return trio.run(ask)
+    return trio.run(query)

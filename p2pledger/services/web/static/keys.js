@@ -7,7 +7,7 @@ import { isSignature } from "./proof/ed25519.js";
 import { encode } from "./proof/messagepack.js";
 
 const PKCS8_HEAD = bytesOf("302e020100300506032b657004220420"); // RFC 8410, section 7
-const MOST_BYTES = 16_384;
+const MAX_BYTES = 16_384;
 const TOKEN_MS = 8 * 3_600_000;
 let held = null;
 
@@ -24,7 +24,7 @@ export function signOut() {
 
 async function signerOf(file) {
   try {
-    const data = new Uint8Array(await file.slice(0, MOST_BYTES).arrayBuffer());
+    const data = new Uint8Array(await file.slice(0, MAX_BYTES).arrayBuffer());
     const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[data[0]] ?? "utf-8";
     const { name, public_key: key, secret_seed: seed } = JSON.parse(new TextDecoder(encoding).decode(data));
     const secret = await crypto.subtle.importKey("pkcs8", join(PKCS8_HEAD, bytesOf(seed)), "Ed25519", false, ["sign"]);

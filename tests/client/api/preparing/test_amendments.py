@@ -32,7 +32,7 @@ from p2pledger.primitives.schema.amendments import (
     without_guard,
 )
 from p2pledger.primitives.schema.fields import Salt
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.client.api.amended_records import (
     ALICE,
     BOB,

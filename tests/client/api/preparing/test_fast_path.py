@@ -11,7 +11,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Salt
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, register, requests_of, transfer_call
 from tests.primitives.written_fields import mutate, written_fields
 

@@ -72,7 +72,7 @@ def test_an_ambiguous_prefix_lists_the_candidates_even_if_only_one_is_open(name:
         assert each.id.hex()[:16] in refused.value.why
         said = []
         found = resolve_operation(
-            node, name, replace(PARTIES, say=said.append), by="alice", **{field: each.id.hex()[:5]}
+            node, name, replace(PARTIES, echo=said.append), by="alice", **{field: each.id.hex()[:5]}
         )
         assert (getattr(found, field), said) == (each.id, [f"{each.id.hex()[:5]} is {field} {each.id.hex()}"])
 

@@ -523,7 +523,7 @@ async def test_a_damaged_index_is_rebuilt_only_from_all_blocks(tmp_path: Path, i
 
     async def holdings_at(server: RunningServer, height: int) -> Any:
         async with client_of(server) as client:
-            index = await connect_index(client, patience_s=60)
+            index = await connect_index(client, max_wait_s=60)
             await index.wait_for_height(server.chain_status().height, wait_ms=20_000)
             async with open_historical(client, height) as past:
                 return await past.positions(BANK)

@@ -20,7 +20,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.holdings.queries import asset_row, holding_of
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import BOND, CASH, Market, account, founded, signed
 
 PEOPLE = ("alice", "bob", "carol", "dave")

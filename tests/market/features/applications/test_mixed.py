@@ -14,7 +14,7 @@ from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallAp
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account
 from tests.market.walk.stage import LEAST_FEE, Stage, found, genesis

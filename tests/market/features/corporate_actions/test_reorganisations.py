@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.history.causes import causes_of
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.holdings.due import Postponed
 from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
@@ -348,7 +348,7 @@ def test_a_statement_shows_units_fraction_and_price_together(world):
     before = world.version
     outcome = world.wait_until(require_action(world.books, terms.id).record_ms)
     text = "split of US0378331005@CSDC: 1,000 units became 142"
-    causes = causes_of(before, world.version, told(outcome, []))[ALICE]
+    causes = causes_of(before, world.version, reported_items(outcome, []))[ALICE]
     assert [(each[0], each[2]) for each in causes] == [
         ("split", text),
         ("cash_in_lieu", f"{text}; 6/7 of a unit at 6.24"),

@@ -10,7 +10,7 @@ from p2pledger.market.conditions.cross_ledger import trade_key
 from p2pledger.market.features.cross_ledger.feature import CROSS_LEDGER
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, vote_key
 from p2pledger.market.history.causes import causes_of
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.readers import Reader
@@ -71,7 +71,7 @@ def test_exposure_the_cash_ladder_and_statements():
 
     def causes(operation):
         before, outcome = b.version, b.outcome([b.signed(operation, "bob")])
-        return causes_of(before, outcome.version, told(outcome, b.batches))
+        return causes_of(before, outcome.version, reported_items(outcome, b.batches))
 
     assert causes(terms.earmark(b.hash)) == {BOB: [("earmark_reservation", "", "with A", None, ALICE)]}
     read = Reading(b.version, b.place, key("bob").public_key)

@@ -1,7 +1,7 @@
 """Posts drafts on the ledger."""
 
 from p2pledger.primitives.market.drafts import PostDraft, StampDraft, encode_operations
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import HOUR_MS, World, account
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import party_named
-from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN
+from p2pledger.market.features.drafts.rules import KEPT_MS, MAX_OPEN
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import SetPolicy, Transaction, Transfer
@@ -19,7 +19,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.views import Tasks
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.authority import by_authority
 from tests.market.closing import close
 from tests.market.features.drafts.drafts import posting
@@ -176,7 +176,7 @@ def test_what_cannot_be_posted(world: World) -> None:
 
 @pytest.mark.slow
 def test_a_party_has_a_limited_number_open_and_they_come_in_pages(world: World) -> None:
-    posts = [posting(world, *TRADE) for _ in range(MOST_OPEN)]
+    posts = [posting(world, *TRADE) for _ in range(MAX_OPEN)]
     world.block(*(world.signed(post, "alice") for post in posts))
     world.refuse("bad_draft", posting(world, *TRADE), "alice", rule="a party has at most 256 open drafts")
     first = unpack(DraftList, view(world.version, world.place, b"", "posted_drafts", (BOB, b"")))

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.exchange.order_rules import MAX_MATCHES
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, TimeInForce
 from p2pledger.primitives.reasons import Reason
@@ -22,7 +22,7 @@ def executed(world, *operations, at_ms=None):
     ]
     before, outcome = world.version, world.outcome(signed, at_ms=at_ms)
     assert all(each.succeeded for each in outcome.receipts()), outcome.rules
-    return executions_of(before, world.version, world.now_ms, told(outcome, world.batches))
+    return executions_of(before, world.version, world.now_ms, reported_items(outcome, world.batches))
 
 
 def lines(executions):

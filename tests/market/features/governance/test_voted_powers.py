@@ -19,7 +19,7 @@ from p2pledger.primitives.market.changes import Method, Question
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.responses.governance import Proposals
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from tests.market.authority import by_authority
 from tests.market.features.governance.council import accept, ask, council, decree, enact, propose, rules, told
 from tests.market.features.governance.voted_powers import LEIS, VOTERS, WEEK_S, entry, guarded, lock, seated

@@ -12,8 +12,8 @@ from p2pledger.market.conditions.instruments import (
     instrument_of,
     is_accredited,
     is_mirror,
-    judge,
     outstanding,
+    validate,
 )
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.conditions.venues import Venue, is_on, require_on, venues_of
@@ -234,9 +234,9 @@ def test_nothing_new_begins_with_what_is_suspended(world: World) -> None:
     world.refuse("inactive", Transfer(ALICE, BOB, BOND, 1), "alice", rule="status of DE0005140008@CSDC")
     world.do(Release(ALICE, BOND, 10, BOB), "bob")
     with pytest.raises(Refused) as refused:
-        judge(world.books, BOND)
+        validate(world.books, BOND)
     assert refused.value.reason is Reason.INACTIVE
-    assert judge(world.books, SHARE).name == "Share of the issuer"
+    assert validate(world.books, SHARE).name == "Share of the issuer"
 
 
 def test_no_more_than_the_issue_size_is_issued(world: World) -> None:

@@ -24,7 +24,7 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, NettingMode
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.bonds import live

@@ -14,7 +14,7 @@ from p2pledger.market.conditions.order_effects import OrderOver
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.orders import limits, shares, sums
 from p2pledger.market.history.causes import causes_of
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.holdings import prior_rights
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.chain.transactions import Issue, Release, Transfer
@@ -137,7 +137,7 @@ def test_each_page_of_a_seizure_names_its_order(short_pages):
         named = []
         while any(world.books.rows(Seizing)):
             before, outcome = world.version, world.outcome(())
-            named += causes_of(before, world.version, told(outcome, [])).get(CSDC, ())
+            named += causes_of(before, world.version, reported_items(outcome, [])).get(CSDC, ())
         assert {each[3] for each in named} == {order.id}
 
 

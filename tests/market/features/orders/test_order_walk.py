@@ -26,7 +26,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Lock
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.authority import by_authority, release
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
 

@@ -213,8 +213,8 @@ def test_the_same_instruction_over_two_assets_is_not_counted_twice(home: Househo
 @pytest.mark.parametrize(
     ("module", "limit", "terms"),
     [
-        (orders, "MOST_ACCOUNTS", {"power": Power.FREEZE, "party": ALICE, "catches_later": True}),
-        (order_rules, "_MOST_SPREAD", {"power": Power.FREEZE, "party": ALICE}),
+        (orders, "MAX_ACCOUNTS", {"power": Power.FREEZE, "party": ALICE, "catches_later": True}),
+        (order_rules, "_MAX_SPREAD", {"power": Power.FREEZE, "party": ALICE}),
         (
             order_rules,
             "MAX_ACCOUNTS_TOGETHER",
@@ -226,8 +226,8 @@ def test_the_same_instruction_over_two_assets_is_not_counted_twice(home: Househo
                 "catches_later": True,
             },
         ),
-        (takings, "_MOST_LOOKS", {"power": Power.CLAWBACK, "party": ALICE, "target": CSDC}),
-        (takings, "_MOST_EFFECTS", {"power": Power.CLAWBACK, "party": ALICE, "asset": BOND, "target": CSDC}),
+        (takings, "_MAX_LOOKS", {"power": Power.CLAWBACK, "party": ALICE, "target": CSDC}),
+        (takings, "_MAX_EFFECTS", {"power": Power.CLAWBACK, "party": ALICE, "asset": BOND, "target": CSDC}),
     ],
 )
 def test_what_reaches_too_much_at_once_is_refused_and_leaves_no_trace(
@@ -243,7 +243,7 @@ def test_who_splits_a_holding_over_many_locks_is_reached_by_several_orders(
     home: Household, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The number of spots that one order reaches is limited; the next one passes over those that are taken care of."""
-    monkeypatch.setattr(takings, "_MOST_EFFECTS", 3)
+    monkeypatch.setattr(takings, "_MAX_EFFECTS", 3)
     controllers = ("bob", "carol", "dave", "broker", "dealer", "icbc")
     for name in controllers:
         home.world.do(Lock(ALICE, BOND, 100, account(name)), "alice")

@@ -33,7 +33,7 @@ from p2pledger.primitives.market.repos import EndRepo
 from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import Tasks
-from p2pledger.primitives.schema.forms import operation_name
+from p2pledger.primitives.schema.schemas import operation_name
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
 from tests.market.features.ballots import ballots

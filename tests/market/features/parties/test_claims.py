@@ -10,8 +10,8 @@ from p2pledger.market.conditions.claims import (
     Trusted,
     claim_of,
     country_of,
-    judge,
     topic_key,
+    validate,
 )
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
@@ -184,9 +184,9 @@ def test_issuing_asks_and_locking_does_not(world: World) -> None:
 def test_judge_says_the_same_to_other_rules(world: World) -> None:
     world.do(rules(), "csdc")
     with pytest.raises(Refused) as refused:
-        judge(world.books, world.place, BOND, BOB)
+        validate(world.books, world.place, BOND, BOB)
     assert (refused.value.reason, refused.value.rule) == (Reason.INELIGIBLE, condition("qualified"))
-    judge(world.books, world.place, asset_id("US0378331005@CSDC"), BOB)
+    validate(world.books, world.place, asset_id("US0378331005@CSDC"), BOB)
 
 
 # Setting the rules

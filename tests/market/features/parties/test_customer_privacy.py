@@ -23,7 +23,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.schema import fields
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 from tests.market.authority import by_authority
 from tests.market.closing import close
 from tests.market.features.ballots import ballots

@@ -41,7 +41,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.market.market_world import BOND, BOND_ACROSS, SHARE, World, account, founded, opened
 
 CSDC, CCDC, OPERATOR, REGULATOR, ISSUER, BROKER, ALICE, BOB, CAROL, DAVE, SSE = (

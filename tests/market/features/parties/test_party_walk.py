@@ -54,7 +54,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, founded, opened
 
 NOWHERE = asset_id("US5949181045@CSDC")

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.permissions import (
-    MOST_PERMISSIONS,
+    MAX_PERMISSIONS,
     Permission,
     explain,
     permission_key,
@@ -263,8 +263,8 @@ def test_only_its_setter_or_an_operator_changes_or_drops_it(world: World) -> Non
 
 @pytest.mark.slow
 def test_there_are_so_many_permissions_and_no_more(world: World) -> None:
-    world.do([denial(name=f"number {at}", operations=(SetVenue.code,)) for at in range(MOST_PERMISSIONS)], "operator")
-    world.refuse("bad_permission", denial(), "operator", rule=f"at most {MOST_PERMISSIONS} permissions")
+    world.do([denial(name=f"number {at}", operations=(SetVenue.code,)) for at in range(MAX_PERMISSIONS)], "operator")
+    world.refuse("bad_permission", denial(), "operator", rule=f"at most {MAX_PERMISSIONS} permissions")
     world.do(denial(name="number 0", party=ALICE), "operator")
 
 

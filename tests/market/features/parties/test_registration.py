@@ -225,7 +225,7 @@ def test_nobody_puts_himself_beyond_orders_by_having_more_accounts(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An order over a party refuses more accounts than it can reach; so no party gets more."""
-    monkeypatch.setattr(registration, "MOST_ACCOUNTS", 2)
+    monkeypatch.setattr(registration, "MAX_ACCOUNTS", 2)
     second, third = world.open("alice", "second"), world.open("alice", "third")
     world.do(own(second), "alice", "second", "csdc")
     rule = "a party has at most 2 accounts"

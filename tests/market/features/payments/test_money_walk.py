@@ -33,7 +33,7 @@ from p2pledger.primitives.market.money import (
 )
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation, operation_name
+from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.market.features.instruments.mirrors import mirrored
 from tests.market.market_world import (
     BASE_CASH,

@@ -2,7 +2,7 @@
 
 from p2pledger.market.features.programs.rows import Slot
 from p2pledger.market.features.programs.running import Run
-from p2pledger.market.history.report import told
+from p2pledger.market.history.report import reported_items
 from p2pledger.market.overview import views
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import encode
@@ -30,7 +30,7 @@ def held(world, program, asset):
 
 
 def runs_of(world, outcome):
-    return [each.report for _, each in told(outcome, world.batches) if isinstance(each, Run)]
+    return [each.report for _, each in reported_items(outcome, world.batches) if isinstance(each, Run)]
 
 
 def tasks_of(world, party):

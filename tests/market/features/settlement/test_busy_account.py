@@ -28,7 +28,7 @@ from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import header, key
 
 pytestmark = pytest.mark.slow

@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.features.settlement.rows import Settlement, legs_of
-from p2pledger.market.features.settlement.settling import judge_instruction
+from p2pledger.market.features.settlement.settling import validate_instruction
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.instructions import Instruct, SetHold
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
@@ -38,7 +38,9 @@ def test_possible_market_claims_count_as_a_guard(version, is_guarded):
     world = ex_dividend(version)
     trade = sold(world, "alice", "bob", 10, SHARE, **ON_EX_DAY)
     assert world.books.asset(SHARE).flags == AssetFlag.CLAIMS
-    assert judge_instruction(world.books, world.place, state(world, trade), legs_of(world.books, trade)) == is_guarded
+    assert (
+        validate_instruction(world.books, world.place, state(world, trade), legs_of(world.books, trade)) == is_guarded
+    )
 
 
 @pytest.mark.parametrize(("version", "expected"), [(4, ["wait"]), (5, [])])

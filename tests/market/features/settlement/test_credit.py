@@ -34,7 +34,7 @@ from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses.credit import Limits
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.views import Tasks
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.authority import by_authority
 from tests.market.closing import close
 from tests.market.credit_world import (

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.market.conditions.holders import holder_count
-from p2pledger.market.features.settlement.fails.parts import Trade
+from p2pledger.market.features.settlement.fails.parts import SplittableTrade
 from p2pledger.market.features.settlement.rows import IsoReason, LegRow, Processing, Settlement, legs_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
@@ -280,7 +280,7 @@ def test_a_buy_in_is_a_task_with_its_date_until_both_sides_cancel() -> None:
 @given(st.lists(st.integers(1, 10**6), min_size=1, max_size=8), st.integers(10**7, U64_MAX))
 def test_pieces_add_up_and_each_is_near_its_share(quantities: list[int], cash: int) -> None:
     whole = sum(quantities)
-    rest, paid = Trade((LegRow(ALICE, BOB, SHARE, whole), LegRow(BOB, ALICE, CASH, cash)), 0), 0
+    rest, paid = SplittableTrade((LegRow(ALICE, BOB, SHARE, whole), LegRow(BOB, ALICE, CASH, cash)), 0), 0
     for quantity in quantities:
         (delivery, payment), rest = rest.cut(quantity)
         assert delivery.amount == quantity

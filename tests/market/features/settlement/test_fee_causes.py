@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.history.causes import causes_of
-from p2pledger.market.history.report import movements, told
+from p2pledger.market.history.report import movements, reported_items
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import SetHold, Settle
@@ -42,7 +42,7 @@ def statements(monkeypatch):
 
     def recording(before, columns, **more):
         outcome = execute(before, columns, **more)
-        stored = causes_of(before, outcome.version, told(outcome, columns))
+        stored = causes_of(before, outcome.version, reported_items(outcome, columns))
         for moved in (each.movement for each in movements(outcome, columns)):
             for side in {moved.source, moved.target} - {None}:
                 entry = stored[side].pop(0)

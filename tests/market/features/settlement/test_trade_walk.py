@@ -54,7 +54,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.offers import OFFER_OPERATIONS, PlaceOffer, TakeOffer, WithdrawOffer
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded
 from tests.market.trading import HOUR_MS, calendar, instruct, leg, offer
 

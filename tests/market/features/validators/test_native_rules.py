@@ -8,7 +8,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.names import stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
 from tests.market.small_market import BOND, STRANGER, account, altered, key
 

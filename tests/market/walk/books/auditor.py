@@ -36,7 +36,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.walk.books.admissions import FrozenStakes, StakeAmounts, undescribed_issues
 from tests.market.walk.books.ballots import Ballots
 from tests.market.walk.books.board import Board

@@ -16,7 +16,9 @@ def barred_sides(books: Books, place: BlockContext, trade: bytes) -> set[bytes]:
 
 def ineligible_sides(books: Books, place: BlockContext, trade: bytes) -> set[bytes]:
     legs = (leg for leg in legs_of(books, trade) if not leg.is_charge)
-    return {x.taker for x in legs if _refuses(claims.judge, books, place, x.asset, beneficial_owner_of(books, x.taker))}
+    return {
+        x.taker for x in legs if _refuses(claims.validate, books, place, x.asset, beneficial_owner_of(books, x.taker))
+    }
 
 
 def unpermitted_sides(books: Books, place: BlockContext, trade: bytes) -> set[bytes]:

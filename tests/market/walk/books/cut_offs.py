@@ -23,7 +23,7 @@ from p2pledger.market.conditions.order_effects import rows_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.netting.admission import may_use_credit, settle_against_cap
 from p2pledger.market.features.netting.cycles import Cycle
-from p2pledger.market.features.netting.novation import Trade
+from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.outages import is_lost
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
@@ -201,7 +201,7 @@ def _try_alone(books: Books, place: BlockContext, key: bytes, row: InstructionRo
     """Try a trade gross, and where cash alone is netted also on credit. The results go nowhere."""
     market, scratch = market_of(books, row.calendar), Books(books.state)
     if market is not None and market.mode is NettingMode.CASH and not row.is_locked:
-        if settle_against_cap(Cycle(scratch, place, market), Trade(key, row, legs_of(books, key))):
+        if settle_against_cap(Cycle(scratch, place, market), PrincipalTrade(key, row, legs_of(books, key))):
             return Reason.OK
     refusal = attempt_gross(scratch, place, key, row)
     return Reason.OK if refusal is None else refusal.reason
@@ -212,7 +212,7 @@ def _short_of(books: Books, place: BlockContext, key: bytes, row: InstructionRow
     legs, market, committed = legs_of(books, key), market_of(books, row.calendar), committed_to(books, key, row)
     needed = needed_units(legs)
     if market is not None and market.mode is NettingMode.CASH:
-        if may_use_credit(Cycle(Books(books.state), place, market), Trade(key, row, legs)):
+        if may_use_credit(Cycle(Books(books.state), place, market), PrincipalTrade(key, row, legs)):
             needed = {side: units for side, units in needed.items() if side[1] != market.money}
     return {x[0] for x, units in needed.items() if usable_units(books, place, *x) + committed.get(x, 0) < units}
 

@@ -26,7 +26,7 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from tests.market.market_world import DAY_MS, ROLES, account
 from tests.market.walk.books.outturns import Outturns, is_ex
 

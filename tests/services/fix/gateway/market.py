@@ -22,7 +22,7 @@ from p2pledger.services.fix.tags import Tag
 VENUE, SHARE, BOND, CASH = "SSE", "CNE100000007@CSDC", "CND100000017@CSDC", "CNY@ICBC"
 PASSWORD = "open sesame"
 PASSWORD_HASH = argon2id.str(PASSWORD.encode(), opslimit=1, memlimit=8_192).decode()
-PATIENCE_S = 90
+TIMEOUT_S = 90
 _numbers = count(1)
 
 
@@ -117,7 +117,7 @@ class Trader:
         self.send("J", **{"AllocID": reference, **terms, **more})
 
     async def next(self):
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             self.received.append(await self.client.receive())
         return self.received[-1]
 
@@ -203,7 +203,7 @@ class Site:
         return sorted(line.reference for line in lines)
 
     async def until_empty(self):
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             while (found := await self.ledger.client.book_orders(bytes.fromhex(self.book))).statement.lines:
                 await self.ledger.client.next_block(found.height)
 

@@ -150,7 +150,7 @@ async def test_a_subscription_ends_without_its_trades_or_room_and_the_others_go_
         await one.expect("Y", "MaxMessageSize (383)", MDReqRejReason=5)
 
         monkeypatch.setattr(market_data, "open_history", no_index)
-        monkeypatch.setattr(market, "PATIENCE_S", 3)
+        monkeypatch.setattr(market, "TIMEOUT_S", 3)
         await site.enter("broker-2", "sell", 1, "9")
         await screen.follow(one, await site.levels())
         while (last := await two.next()).type == "X":
@@ -251,7 +251,7 @@ async def test_a_closed_network_shows_prices_without_names_and_an_outage_ends_a_
             one.ask("AF", MassStatusReqID="S", MassStatusReqType=1, Symbol=site.symbol)
             await one.expect("8", TotNumReports=0)
 
-            monkeypatch.setattr(market, "PATIENCE_S", 0.2)
+            monkeypatch.setattr(market, "TIMEOUT_S", 0.2)
             await cluster.kill(VENUE)
             with trio.fail_after(30):
                 await one.expect("Y", "the ledger does not answer", MDReqID="M")

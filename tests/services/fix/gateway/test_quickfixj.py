@@ -29,8 +29,8 @@ from tests.polling import await_until
 from tests.services.fix.gateway.market import (
     CASH,
     PASSWORD,
-    PATIENCE_S,
     SHARE,
+    TIMEOUT_S,
     VENUE,
     Screen,
     Trader,
@@ -158,7 +158,7 @@ async def each_message_once(site, trader, copy):
     await trader.report("G", "0", "0", 0, 1)
     await trader.report("G", "4", "4", 0, 0)
     copy.order("H", "buy", 1, "9")
-    await await_until(lambda: any(each.type == "j" for each in copy.client.messages), timeout_s=2 * PATIENCE_S)
+    await await_until(lambda: any(each.type == "j" for each in copy.client.messages), timeout_s=2 * TIMEOUT_S)
 
 
 async def post_trade(site, back):
@@ -216,7 +216,7 @@ async def test_no_fill_is_lost_or_doubled(site):
         await gateway.start()
         async with engine(gateway.port, site.folder / "tls.pem", tenants) as lines:
             traders = {name: Trader(line, site.symbol, versions[name]) for name, line in lines.items()}
-            await await_until(lambda: all(line.logons for line in lines.values()), timeout_s=2 * PATIENCE_S)
+            await await_until(lambda: all(line.logons for line in lines.values()), timeout_s=2 * TIMEOUT_S)
             for suffix in ("44", "50"):
                 await each_message_once(site, traders[f"T{suffix}"], traders[f"C{suffix}"])
                 await post_trade(site, traders[f"B{suffix}"])
@@ -237,7 +237,7 @@ async def test_no_fill_is_lost_or_doubled(site):
                     first = ORDERS + number * each_reload
                     send_orders(traders[name], range(first, first + each_reload), generator, sent[name])
                 left = unanswered() - number % 2  # Every other reload waits for the first report.
-                await await_until(lambda left=left: unanswered() <= left, timeout_s=2 * PATIENCE_S)
+                await await_until(lambda left=left: unanswered() <= left, timeout_s=2 * TIMEOUT_S)
                 at_reloads.append(unanswered())
                 newcomer = session(f"NEW{number}", ["broker-3" if number % 2 else "broker-1"])
                 changed = site.tenant(VENUE, *sessions, newcomer), tenants[1]
@@ -246,7 +246,7 @@ async def test_no_fill_is_lost_or_doubled(site):
             gateway.process.send_signal(signal.SIGHUP)
             with pytest.raises(BadConfiguration, match="port needs a restart"):
                 await request_reload(site.folder / "store", write(port=1))
-            await await_until(lambda: not unanswered(), timeout_s=2 * PATIENCE_S)
+            await await_until(lambda: not unanswered(), timeout_s=2 * TIMEOUT_S)
             assert {line.logons for line in lines.values()} == {1}
             print(f"unanswered requests at each of {RELOADS} reloads: {at_reloads}")
 
@@ -258,7 +258,7 @@ async def test_no_fill_is_lost_or_doubled(site):
                 # Every other kill waits for some reports, and the rest fall before them: into intake or signing.
                 if kill % 2:
                     left = generator.uniform(0.3, 0.95) * unanswered()
-                    await await_until(lambda left=left: unanswered() <= left, timeout_s=2 * PATIENCE_S)
+                    await await_until(lambda left=left: unanswered() <= left, timeout_s=2 * TIMEOUT_S)
                 else:
                     await trio.sleep(generator.uniform(0, ORDERS / KILLS / 1_000))
                 await gateway.kill()
@@ -268,14 +268,14 @@ async def test_no_fill_is_lost_or_doubled(site):
                 await gateway.start()
                 await await_until(
                     lambda logons=logons: all(lines[name].logons > logons[name] for name in TRADERS),
-                    timeout_s=2 * PATIENCE_S,
+                    timeout_s=2 * TIMEOUT_S,
                 )
-            await await_until(lambda: not unanswered(), timeout_s=2 * PATIENCE_S)
+            await await_until(lambda: not unanswered(), timeout_s=2 * TIMEOUT_S)
             await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="closed")
             await await_until(
                 lambda: site.ledger.client.book_orders(bytes.fromhex(site.book)),
                 lambda response: not response.statement.lines,
-                timeout_s=2 * PATIENCE_S,
+                timeout_s=2 * TIMEOUT_S,
                 interval_s=0.05,
             )
             stream = site.ledger.executions(VENUE, after=height, until="now")
@@ -285,7 +285,7 @@ async def test_no_fill_is_lost_or_doubled(site):
             for name, own in wanted.items():
                 await await_until(
                     lambda name=name, own=own: lines[name].messages[-1].get(Tag.ExecID) == own[-1].execution_id,
-                    timeout_s=2 * PATIENCE_S,
+                    timeout_s=2 * TIMEOUT_S,
                 )
         gateway.process.terminate()
         assert await gateway.process.wait() == 0
@@ -359,7 +359,7 @@ async def test_a_brokers_system_follows_the_book_and_loses_its_orders_with_the_g
         await gateway.start()
         async with engine(gateway.port, site.folder / "tls.pem", tenants) as lines:
             traders = {name: Trader(line, site.symbol, "") for name, line in lines.items()}
-            await await_until(lambda: all(line.logons for line in lines.values()), timeout_s=2 * PATIENCE_S)
+            await await_until(lambda: all(line.logons for line in lines.values()), timeout_s=2 * TIMEOUT_S)
             for name in TRADERS:
                 await each_inquiry_and_mass_cancel(site, traders[name])
 

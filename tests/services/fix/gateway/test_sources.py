@@ -17,7 +17,7 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.history import WHOLE_BLOCK, EventsAnswer, Position
 from p2pledger.services.fix.gateway.executions import LiveExecutions, amount_text, begin_window
-from tests.services.fix.gateway.market import PATIENCE_S, VENUE, session
+from tests.services.fix.gateway.market import TIMEOUT_S, VENUE, session
 
 pytestmark = pytest.mark.slow
 
@@ -101,7 +101,7 @@ async def test_a_reader_that_falls_out_of_the_window_misses_nothing(site, monkey
             for number in range(trades):
                 await site.enter("broker-2", "sell", 1, f"10.0{number}")
                 await site.enter("broker-1", "buy", 1, "11")
-            with trio.fail_after(PATIENCE_S):
+            with trio.fail_after(TIMEOUT_S):
                 while len(found) < wanted:
                     found += await stream.page()
     assert any(answer.blocks for answer in fetched)
@@ -130,7 +130,7 @@ async def test_a_quiet_stream_survives_a_restart_after_the_index_was_pruned(site
     async with site.gateway(tenant):
         await site.enter("broker-2", "sell", 1, "10")
         base = await site.ledger.client.final_height()
-        with trio.fail_after(PATIENCE_S):
+        with trio.fail_after(TIMEOUT_S):
             await has_passed.wait()
     await site.enter("broker-1", "buy", 1, "9")
     for _ in range(4):

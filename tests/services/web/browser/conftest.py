@@ -18,7 +18,7 @@ from selenium.webdriver.common.keys import Keys
 from tests.polling import wait_until
 from tests.services.web.conftest import NAME, Web
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 _UNHEALTHY = re.compile(r"https?://[^/]+/health - .* 503 ")
 
 
@@ -67,7 +67,7 @@ class Page:
 
     def until(self, script: str, *arguments: Any) -> Any:
         """What a script gives as soon as that is true."""
-        return wait_until(lambda: self.run(script, *arguments), timeout_s=PATIENCE_S, interval_s=0.05)
+        return wait_until(lambda: self.run(script, *arguments), timeout_s=TIMEOUT_S, interval_s=0.05)
 
     def run(self, script: str, *arguments: Any) -> Any:
         return self.driver.execute_script(script, *arguments)

@@ -50,7 +50,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 _Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
 _MAX_FURTHER: Final = 32
@@ -110,8 +110,8 @@ def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
 
 
 def _position_for(books: Books, row: InstructionRow, leg: LegRow, use: UseRow) -> tuple[Position, CommitmentRow]:
-    giver, _, venue = use.sides(row, leg)
-    position = Position(giver, leg.asset, venue)
+    deliverer, _, venue = use.sides(row, leg)
+    position = Position(deliverer, leg.asset, venue)
     commitment = position.read(books)
     assert commitment is not None, "the state is broken: a trade uses a position that is not there"
     return position, commitment
@@ -146,9 +146,9 @@ def use_commitments(books: Books, block: BlockContext, identifier: bytes, row: I
                 _put_use(books, identifier, index, UseRow(part))
         is_consent = commitment is not None and commitment.is_consent(block)
         is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount and is_consent
-    for giver, covered in is_covered.items():
-        if covered and not (said := require_participant(books, identifier, giver)).affirmed:
-            books.put(AffirmationRow, affirmation_key(identifier, giver), replace(said, affirmed=True))
+    for deliverer, covered in is_covered.items():
+        if covered and not (stated := require_participant(books, identifier, deliverer)).affirmed:
+            books.put(AffirmationRow, affirmation_key(identifier, deliverer), replace(stated, affirmed=True))
             row = replace(row, affirmed=row.affirmed + 1)
     return row
 

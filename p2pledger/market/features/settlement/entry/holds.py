@@ -31,14 +31,14 @@ def set_hold(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes, *, on: bool
 ) -> None:
     """Set or release a participant's hold on a principal instruction."""
-    said = require_participant(books, identifier, account)
+    affirmation = require_participant(books, identifier, account)
     require_revocable(row)
-    if said.held_for:  # From now on the hold is the participant's own.
-        said = replace(said, held_for=b"")
-        books.put(AffirmationRow, affirmation_key(identifier, account), said)
-    if said.held == on:
+    if affirmation.held_for:  # From now on the hold is the participant's own.
+        affirmation = replace(affirmation, held_for=b"")
+        books.put(AffirmationRow, affirmation_key(identifier, account), affirmation)
+    if affirmation.held == on:
         return
-    books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, held=on))
+    books.put(AffirmationRow, affirmation_key(identifier, account), replace(affirmation, held=on))
     row = replace(row, holds=row.holds + (1 if on else -1))
     if row.reason in (IsoReason.FUTU, IsoReason.CYCL, IsoReason.PREA):
         row = replace(row, reason=waiting_reason(require_calendar(books, row.calendar), row, block.time_ms))
@@ -52,7 +52,11 @@ def set_hold(
 def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[bytes]:
     """Return the participants of an account's firm that hold an instruction."""
     firm = holder_of(books, account)
-    return [each for each, said in participants_of(books, identifier) if said.held and holder_of(books, each) == firm]
+    return [
+        each
+        for each, affirmation in participants_of(books, identifier)
+        if affirmation.held and holder_of(books, each) == firm
+    ]
 
 
 def pass_holds(
@@ -82,7 +86,7 @@ def pass_holds(
 def take_back_holds(books: Books, block: BlockContext, side: bytes, trade: bytes) -> None:
     """Release the holds that a conflicting side has passed to a trade, if it has one, and so to its allocations."""
     for identifier in (trade, *allocations_of(books, trade)) if trade else ():
-        for account, said in list(participants_of(books, identifier)):
-            row = require_instruction(books, identifier) if said.held_for == side else None
+        for account, affirmation in list(participants_of(books, identifier)):
+            row = require_instruction(books, identifier) if affirmation.held_for == side else None
             if row and row.is_open and row.due_kind != DueKind.CYCLE:
                 set_hold(books, block, identifier, row, account, on=False)

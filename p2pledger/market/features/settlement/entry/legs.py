@@ -90,9 +90,9 @@ def take_legs(
         except Refused as refusal:
             raise Refused(refusal.reason, leg_rule(index, refusal)) from None
         books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
-    for giver in dict.fromkeys(leg.giver for leg in legs):
+    for deliverer in dict.fromkeys(leg.giver for leg in legs):
         row = with_participant(
-            books, identifier, row, giver, affirmed=from_venue and has_authorised(books, row.by, giver)
+            books, identifier, row, deliverer, affirmed=from_venue and has_authorised(books, row.by, deliverer)
         )
     row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
     if row.legs_there == row.leg_count:

@@ -88,9 +88,9 @@ def _unlink(books: Books, block: BlockContext, identifier: bytes, principal: byt
     links = b"".join(each for each in trade.followers if each not in (identifier, trade.pair))
     books.put(InstructionRow, principal, replace(trade, links=links))
     is_held = bool(holders_of_firm(books, principal, side.by))
-    for account, said in list(participants_of(books, identifier)):
-        said = replace(said, held=is_held and account == side.by)
-        books.put(AffirmationRow, affirmation_key(identifier, account), said)
+    for account, affirmation in list(participants_of(books, identifier)):
+        affirmation = replace(affirmation, held=is_held and account == side.by)
+        books.put(AffirmationRow, affirmation_key(identifier, account), affirmation)
     side = replace(side, pair=b"", is_principal=True, holds=int(is_held))
     side = replace(side, matched=Matched.UNMATCHED, settlement=Settlement.PENDING)
     books.put(InstructionRow, identifier, side)
@@ -110,8 +110,8 @@ def end_rejection(books: Books, identifier: bytes, row: InstructionRow) -> None:
 def reopen(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Make a rejected side an unmatched one again. Return its row, unwritten."""
     end_rejection(books, identifier, row)
-    for account, said in list(participants_of(books, identifier)):
-        books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, cancels=False))
+    for account, affirmation in list(participants_of(books, identifier)):
+        books.put(AffirmationRow, affirmation_key(identifier, account), replace(affirmation, cancels=False))
     return with_expiry(books, block, identifier, replace(row, processing=Processing.ACCEPTED, rule="", cancels=0))
 
 

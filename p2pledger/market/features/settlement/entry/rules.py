@@ -97,8 +97,8 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED
-from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.schema.properties import Role
+from p2pledger.primitives.schema.schemas import Operation
 
 _NAMING: Final = attrgetter("reference", "venue", "otc")
 
@@ -260,26 +260,28 @@ class AffirmRule:
     def execute(self, books: Books, operation: Affirm, block: BlockContext) -> None:
         permissions.require(books, block, operation.account, operation.code)
         identifier, row = principal_of(books, operation.instruction)
-        said = require_participant(books, identifier, operation.account)
+        affirmation = require_participant(books, identifier, operation.account)
         require_revocable(row)
         if row.processing is not Processing.ACCEPTED:
             raise Refused(Reason.BAD_LEGS)
         if not _is_right_digest(books, block, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
         if block.effort.is_still_simple:
-            is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms or row.conflict or said.held_for)
+            is_odd = operation.legs != row.legs_digest or bool(
+                row.transformed_ms or row.conflict or affirmation.held_for
+            )
             is_odd |= has_unusual_rows(books, row)
             block.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
-        if block.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, block, operation, identifier, row, said):
+        if block.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, block, operation, identifier, row, affirmation):
             return
-        if said.affirmed:
+        if affirmation.affirmed:
             return
         read_converting_assets(books, identifier)
         if names_defaulter(books, block, identifier, row):
             raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
         if row.matched is not Matched.MATCHED:
             require_unexpelled(books, [row.by])
-        books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(said, affirmed=True))
+        books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(affirmation, affirmed=True))
         row = replace(row, affirmed=row.affirmed + 1)
         if row.matched is Matched.MATCHED:
             use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
@@ -295,14 +297,19 @@ class AffirmRule:
 
 
 def _answers_doubt(
-    books: Books, block: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow, said: AffirmationRow
+    books: Books,
+    block: BlockContext,
+    operation: Affirm,
+    identifier: bytes,
+    row: InstructionRow,
+    affirmation: AffirmationRow,
 ) -> bool:
     """Treat an affirmation as the answer that an instruction in doubt is a separate trade. Return whether it was.
 
     The instruction is a venue's report, or the sender's own side without a place of trade. Such a side becomes over the
     counter. This lets programs that cannot state a place of trade end the doubt.
     """
-    block.effort.is_unusual |= row.is_unmatched and operation.separate and said.affirmed
+    block.effort.is_unusual |= row.is_unmatched and operation.separate and affirmation.affirmed
     is_own_side = row.is_side and operation.account == row.by and operation.separate and not (row.venue or row.otc)
     if not row.is_unmatched or not (is_own_side or row.origin is Origin.VENUE):
         return False
@@ -430,7 +437,7 @@ def _holders_after_correction(
 ) -> list[bytes]:
     """Return the accounts whose holds stay. The sender takes over those of its firm's accounts that drop out."""
     counterparty = operation.counterparty or old.counterparty
-    held = {account for account, said in participants_of(books, operation.instruction) if said.held}
+    held = {account for account, affirmation in participants_of(books, operation.instruction) if affirmation.held}
     if not held:
         return []
     holders = held & {old.by, counterparty}
@@ -486,7 +493,7 @@ class CancelRule:
     def execute(self, books: Books, operation: Cancel, block: BlockContext) -> None:
         permissions.require(books, block, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
-        said = require_participant(books, identifier, operation.by)
+        affirmation = require_participant(books, identifier, operation.by)
         if block.has(Gate.FIRMS_MATCH):
             if row.rule == SUPERSEDED and row.is_side and operation.by == row.by:
                 raise Refused(Reason.INSTRUCTION_CLOSED, SUPERSEDED)
@@ -505,10 +512,10 @@ class CancelRule:
         if row.origin is Origin.VENUE and row.rule == IN_DOUBT and operation.by != row.by:
             cancel_in_doubt(books, block, identifier, row, operation.by)
             return
-        is_unbound = not said.affirmed and _may_reject(books, block, row, operation.by)
+        is_unbound = not affirmation.affirmed and _may_reject(books, block, row, operation.by)
         if is_unbound or _may_withdraw(books, block, identifier, row, operation.by):
-            books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
-            row = replace(row, cancels=row.cancels + (not said.cancels))
+            books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(affirmation, cancels=True))
+            row = replace(row, cancels=row.cancels + (not affirmation.cancels))
             reject(books, block, identifier, row, operation.by)
             return
         if row.matched is Matched.UNMATCHED:
@@ -518,9 +525,9 @@ class CancelRule:
             return
         if row.is_bilateral and operation.by not in (row.by, row.counterparty):
             raise Refused(Reason.NOT_A_PARTICIPANT, "both parties cancel what is matched")
-        if said.cancels:
+        if affirmation.cancels:
             return
-        books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
+        books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(affirmation, cancels=True))
         row = replace(row, cancels=row.cancels + 1, reason=IsoReason.CANI)
         if _all_cancel(books, identifier, row) or _sides_cancel(books, block, identifier, row):
             terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI)
@@ -551,7 +558,9 @@ def _may_withdraw(books: Books, block: BlockContext, identifier: bytes, row: Ins
         return False
     if row.affirmed == row.participants:
         return False
-    undecided = {holder_of(books, each) for each, said in participants_of(books, identifier) if not said.affirmed}
+    undecided = {
+        holder_of(books, each) for each, affirmation in participants_of(books, identifier) if not affirmation.affirmed
+    }
     return account in (row.by, row.counterparty) and bool(undecided - {holder_of(books, account)})
 
 
@@ -562,7 +571,9 @@ def _all_cancel(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     legs = legs_of(books, identifier)
     payers = {leg.giver for leg in charges_of(legs)} - {leg.giver for leg in principal_legs(legs)}
     others = payers - {row.by, row.counterparty}
-    not_needed = sum(account in others and not said.cancels for account, said in participants_of(books, identifier))
+    not_needed = sum(
+        account in others and not affirmation.cancels for account, affirmation in participants_of(books, identifier)
+    )
     return row.cancels + not_needed == row.participants
 
 
@@ -574,8 +585,8 @@ def _sides_cancel(books: Books, block: BlockContext, identifier: bytes, row: Ins
         return False
     legs = principal_legs(legs_of(books, identifier))
     sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
-    said = (books.row(AffirmationRow, affirmation_key(identifier, side)) for side in sides)
-    return len(sides) > 1 and all(each is not None and each.cancels for each in said)
+    affirmation = (books.row(AffirmationRow, affirmation_key(identifier, side)) for side in sides)
+    return len(sides) > 1 and all(each is not None and each.cancels for each in affirmation)
 
 
 class AuthoriseVenueRule:

@@ -40,10 +40,10 @@ from p2pledger.primitives.market.fails import Allocation, part_id
 from p2pledger.primitives.market.instructions import Leg, legs_digest, terms_digest
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 from p2pledger.primitives.text.amounts import amount_text
 
-_MOST_LEGS: Final = 16
+_MAX_LEGS: Final = 16
 _REFERENCE_BYTES: Final = 35
 
 
@@ -106,7 +106,7 @@ def link_piece(books: Books, piece: bytes, original: bytes) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Trade:
+class SplittableTrade:
     """The legs of an instruction that can be split. ``at`` is the number of its securities leg."""
 
     legs: tuple[LegRow, ...]
@@ -126,7 +126,7 @@ class Trade:
         shared = [at for at, leg in enumerate(self.legs) if leg.amount * quantity >= self.delivery.amount]
         return {at: number for number, at in enumerate(shared)}
 
-    def cut(self, quantity: int) -> tuple[list[LegRow], Trade]:
+    def cut(self, quantity: int) -> tuple[list[LegRow], SplittableTrade]:
         """Return the legs of a piece of ``quantity`` units, and the remainder. A fee that rounds to 0 stays in the
         remainder.
         """
@@ -134,18 +134,20 @@ class Trade:
         piece = [replace(leg, amount=share) for leg, share in shares if share]
         if len(principal_legs(piece)) == 1 < len(principal_legs(self.legs)):
             raise Refused(Reason.BAD_PART, "so few units would be delivered for no money")
-        return piece, Trade(tuple([replace(leg, amount=leg.amount - share) for leg, share in shares]), self.at)
+        return piece, SplittableTrade(
+            tuple([replace(leg, amount=leg.amount - share) for leg, share in shares]), self.at
+        )
 
 
-def trade_of(books: Books, identifier: bytes, row: InstructionRow, asset: bytes = b"") -> Trade:
-    """Return an instruction as a ``Trade``. Refuse ``bad_part`` if it cannot be split or does not deliver ``asset``."""
-    legs = legs_of(books, identifier) if row.leg_count <= _MOST_LEGS else []
+def trade_of(books: Books, identifier: bytes, row: InstructionRow, asset: bytes = b"") -> SplittableTrade:
+    """Return an instruction's legs. Refuse ``bad_part`` if it cannot be split or does not deliver ``asset``."""
+    legs = legs_of(books, identifier) if row.leg_count <= _MAX_LEGS else []
     found = [at for at, leg in enumerate(legs) if require_asset(books, leg.asset).kind is AssetKind.SECURITY]
     if len(found) != 1:
-        raise Refused(Reason.BAD_PART, f"parts need one delivery and at most {_MOST_LEGS} legs")
+        raise Refused(Reason.BAD_PART, f"parts need one delivery and at most {_MAX_LEGS} legs")
     if asset not in (b"", legs[found[0]].asset):
         raise Refused(Reason.BAD_PART, "the trade delivers another security")
-    return Trade(tuple(legs), found[0])
+    return SplittableTrade(tuple(legs), found[0])
 
 
 def require_consent(
@@ -163,10 +165,10 @@ def _least_quantity(
     least = 0
     for account in accounts:
         keys = (PartialConsent.key(account, scope) for scope in (identifier, row.pair or identifier, asset, b""))
-        said = next(filter(None, (books.row(PartialConsent, key) for key in keys)), None)
-        if said is None or not said.on:
+        stated = next(filter(None, (books.row(PartialConsent, key) for key in keys)), None)
+        if stated is None or not stated.on:
             raise Refused(Reason.BAD_PART, "not every side allows partial settlement")
-        least = max(least, said.least)
+        least = max(least, stated.least)
     return least
 
 
@@ -197,12 +199,12 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
     ``piece``.
     """
     for source in filter(None, (row.pair, identifier)):
-        if (said := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
-            books.put(PartialConsent, PartialConsent.key(heir, piece), said)
+        if (stated := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
+            books.put(PartialConsent, PartialConsent.key(heir, piece), stated)
 
 
 def greatest_part(
-    books: Books, identifier: bytes, row: InstructionRow, trade: Trade, block: BlockContext | None = None
+    books: Books, identifier: bytes, row: InstructionRow, trade: SplittableTrade, block: BlockContext | None = None
 ) -> int:
     """Return the largest quantity, less than all, for which every deliverer has its exact share free or committed.
 
@@ -212,14 +214,14 @@ def greatest_part(
     for leg in legs_to_fund(trade.legs).values():
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
-    for (giver, asset), needed in given.items():
-        free = books.holding(asset, giver).free if block is None else unreserved(books, block, giver, asset)
-        free -= allocated(books, giver, asset)
-        most = min(most, trade.delivery.amount * (free + committed.get((giver, asset), 0)) // needed)
+    for (deliverer, asset), needed in given.items():
+        free = books.holding(asset, deliverer).free if block is None else unreserved(books, block, deliverer, asset)
+        free -= allocated(books, deliverer, asset)
+        most = min(most, trade.delivery.amount * (free + committed.get((deliverer, asset), 0)) // needed)
     return most
 
 
-def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Trade, quantity: int) -> bytes:
+def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: SplittableTrade, quantity: int) -> bytes:
     """Write a part and the remainder, and return the part's identifier.
 
     The caller must settle the part or discard the books.
@@ -261,8 +263,8 @@ def add_piece(
             replace(whole, reference=name + suffix, own_reference="", pair=pair, cancels=0, due_kind=0, due_ms=0),
             legs if source == identifier else stated_by(books, source, legs),
         )
-        for account, said in list(participants_of(books, source)):
-            books.put(AffirmationRow, affirmation_key(piece, account), replace(said, cancels=False))
+        for account, affirmation in list(participants_of(books, source)):
+            books.put(AffirmationRow, affirmation_key(piece, account), replace(affirmation, cancels=False))
     return part_id(identifier, number)
 
 

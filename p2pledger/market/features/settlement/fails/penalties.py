@@ -301,14 +301,14 @@ def _late_legs(
     receives: dict[bytes, list[int]] = {}
     pays: dict[bytes, list[int]] = {}
     for index, leg in enumerate(legs):
-        giver, taker = party_of(leg.giver), party_of(leg.taker)
-        if giver == taker or leg.is_charge:
+        deliverer, receiver = party_of(leg.giver), party_of(leg.taker)
+        if deliverer == receiver or leg.is_charge:
             continue
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
-            pays.setdefault(giver, []).append(index)
+            pays.setdefault(deliverer, []).append(index)
         else:
-            delivers.setdefault(giver, []).append(index)
-            receives.setdefault(taker, []).append(index)
+            delivers.setdefault(deliverer, []).append(index)
+            receives.setdefault(receiver, []).append(index)
     for party, debtor in {party_of(account): account for account in at_fault}.items():
         if party in delivers:
             yield from ((index, debtor, legs[index].taker, False) for index in delivers[party])
@@ -372,16 +372,18 @@ def _is_held_up(
         return True
     party_of = opposing_parties(books, block, legs_of(books, identifier))
     party, needed = party_of(penalty.debtor), Counter[tuple[bytes, bytes]]()
-    if any(said.held and party_of(account) == party for account, said in participants_of(books, identifier)):
+    if any(
+        affirmation.held and party_of(account) == party for account, affirmation in participants_of(books, identifier)
+    ):
         return False
     for leg in legs_to_fund(legs_of(books, identifier)).values():
         if party_of(leg.giver) == party:
             needed[leg.giver, leg.asset] += leg.amount
     committed = committed_to(books, identifier, row)
     return all(
-        unreserved(books, block, giver, asset) + committed.get((giver, asset), 0)
-        >= amount + allocated(books, giver, asset)
-        for (giver, asset), amount in needed.items()
+        unreserved(books, block, deliverer, asset) + committed.get((deliverer, asset), 0)
+        >= amount + allocated(books, deliverer, asset)
+        for (deliverer, asset), amount in needed.items()
     )
 
 

@@ -12,7 +12,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 
 @added_in(5, "LATE")

@@ -82,11 +82,11 @@ def _fix_price(books: Books, block: BlockContext, calendar: CalendarRow, penalty
         return Fraction(above, below), False
     rules = fail_rules_of(books, calendar.name)
     assert rules is not None, "a penalty in a market without rules"
-    told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
+    reported = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
 
     # The quantity may be in other units than the day's price: those at a late match, or after a transformation.
     if until_ms := penalty.matched_ms or (penalty.transformed_ms and penalty.transformed_ms + 1):
-        told = replace(told, until_ms=until_ms)
+        reported = replace(reported, until_ms=until_ms)
 
     def price(fixed: Published) -> tuple[Fraction, bool]:
         assert fixed.cut_off is not None, "a fixing has a cut-off"
@@ -99,4 +99,4 @@ def _fix_price(books: Books, block: BlockContext, calendar: CalendarRow, penalty
         )
         return valuation.price(penalty.asset), any(row.superseded for _, row in fixed.cut_off.seen)
 
-    return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, block.time_ms, partial(after_cut_off_ms, calendar))
+    return reported.fix(price, calendar.cut_off_ms(penalty.day) + 1, block.time_ms, partial(after_cut_off_ms, calendar))

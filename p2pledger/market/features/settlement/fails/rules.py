@@ -21,7 +21,7 @@ from p2pledger.market.features.settlement.fails.parts import (
     Allocator,
     PartialConsent,
     Pieces,
-    Trade,
+    SplittableTrade,
     add_piece,
     allocations_of,
     pass_consent,
@@ -69,11 +69,11 @@ from p2pledger.primitives.market.fails import (
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import ALLOCATED
-from p2pledger.primitives.schema.forms import Operation
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
-_LEAST_RETRY_MINUTES: Final = 5
+_MIN_RETRY_MINUTES: Final = 5
 
 
 class SetFailRulesRule:
@@ -102,8 +102,8 @@ class SetFailRulesRule:
             raise Refused(Reason.BAD_FAIL_RULES, "a market keeps the currency of its reference prices")
         for publisher in operation.publishers:
             require_account(books, publisher)
-        if 0 < operation.retry_minutes < _LEAST_RETRY_MINUTES:
-            raise Refused(Reason.BAD_FAIL_RULES, f"retries are at least {_LEAST_RETRY_MINUTES} minutes apart")
+        if 0 < operation.retry_minutes < _MIN_RETRY_MINUTES:
+            raise Refused(Reason.BAD_FAIL_RULES, f"retries are at least {_MIN_RETRY_MINUTES} minutes apart")
         categories = [each.category for each in operation.rates]
         for each in operation.rates:
             if categories.count(each.category) > 1:
@@ -241,7 +241,7 @@ class AllocateBlockRule:
         if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
             raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
         rest = trade_of(books, identifier, row, operation.asset)
-        self._judge(books, block, operation, identifier, row, rest)
+        self._validate(books, block, operation, identifier, row, rest)
         if (market := market_of(books, row.calendar)) is not None:
             accounts = [*rest.sides, *[each.account for each in operation.allocations]]
             if block.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
@@ -275,14 +275,14 @@ class AllocateBlockRule:
         if block.has(Gate.PLACE_OF_TRADE):
             place_allocations(books, block, identifier, allocations_of(books, identifier))
 
-    def _judge(
+    def _validate(
         self,
         books: Books,
         block: BlockContext,
         operation: AllocateBlock,
         block_trade: bytes,
         row: InstructionRow,
-        trade: Trade,
+        trade: SplittableTrade,
     ) -> None:
         account, delivery = operation.account, trade.delivery
         if account not in (delivery.giver, delivery.taker):
@@ -299,7 +299,7 @@ class AllocateBlockRule:
                 if heir == other or (not leg.is_charge and same_party(books, heir, other)):
                     raise Refused(Reason.SELF_TRADE)
         if row.by not in operation.agreed_by and any(
-            giver == account for giver, _ in committed_to(books, block_trade, row)
+            deliverer == account for deliverer, _ in committed_to(books, block_trade, row)
         ):
             raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
         silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]

@@ -12,7 +12,7 @@ from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, market_of, next
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 _MINUTE_MS: Final = 60_000
 

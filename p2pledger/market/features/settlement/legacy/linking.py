@@ -156,7 +156,11 @@ def _link(
         for account, named in ((leg.giver, stated.giver), (leg.taker, stated.taker))
     )
     participants = participants_of(books, identifier)
-    accounts = [account for account, said in participants if said.affirmed and key.bit_of(books, account) == own_bit]
+    accounts = [
+        account
+        for account, affirmation in participants
+        if affirmation.affirmed and key.bit_of(books, account) == own_bit
+    ]
     for account in accounts if trade.is_open else ():
         if names_own_accounts and states_all_deliveries(agreed, account, legs):
             trade = with_affirmation(books, block, principal, trade, account)

@@ -117,7 +117,7 @@ def _wait_for_units(
 ) -> bool:
     """List a trade that is short. Return whether a change of the rules could cure it too."""
     owed, first = deliveries_of(legs), short.asset + short.giver
-    committed = {asset + giver: units for (giver, asset), units in committed_to(books, identifier, row).items()}
+    committed = {asset + deliverer: units for (deliverer, asset), units in committed_to(books, identifier, row).items()}
     may_split = may_allow_parts(books, short.giver) and has_parts_left(books, identifier)
     share = smallest_part(books, identifier, row) if may_split else None
     lacking = [first]

@@ -10,8 +10,8 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.matching.terms import (
     MATCHING_FIELDS,
-    MOST_COUNTERPARTS,
-    MOST_NEIGHBOURS,
+    MAX_COUNTERPARTS,
+    MAX_NEIGHBOURS,
     Statement,
 )
 
@@ -20,7 +20,7 @@ def find(books: Books, mine: Statement) -> bytes | None:
     """Return the counterparty's matching instruction, or None."""
     best: tuple[int, bool, bytes] | None = None
     for looked_at, (key, other) in enumerate(books.rows(Statement, mine.exact_digest(reverse=True))):
-        if looked_at == MOST_COUNTERPARTS:
+        if looked_at == MAX_COUNTERPARTS:
             break
         if mine.agrees(other, "amounts") and mine.agrees(other, "reference"):
             apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
@@ -38,7 +38,7 @@ def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
     """
     best: tuple[int, bytes, str] | None = None
     for looked_at, (key, other) in enumerate(books.rows(Statement, mine.parties_digest(reverse=True))):
-        if looked_at == MOST_NEIGHBOURS:
+        if looked_at == MAX_NEIGHBOURS:
             break
         differing = [field for field in MATCHING_FIELDS if not mine.agrees(other, field.name)]
         if differing and (best is None or len(differing) < best[0]):

@@ -109,15 +109,15 @@ def wait_for_units(books: Books, block: BlockContext, identifier: bytes, row: In
     if (until_ms := _waits_until_ms(books, block, row)) is None:
         return
     legs = legs_of(books, identifier)
-    giver, asset = legs[short_leg].giver, legs[short_leg].asset
-    needed = sum(leg.amount for leg in legs if (leg.giver, leg.asset) == (giver, asset))
-    needed += allocated(books, giver, asset) - committed_to(books, identifier, row).get((giver, asset), 0)
-    free = unreserved(books, block, giver, asset)
+    deliverer, asset = legs[short_leg].giver, legs[short_leg].asset
+    needed = sum(leg.amount for leg in legs if (leg.giver, leg.asset) == (deliverer, asset))
+    needed += allocated(books, deliverer, asset) - committed_to(books, identifier, row).get((deliverer, asset), 0)
+    free = unreserved(books, block, deliverer, asset)
     if _allows_parts(books, identifier, row):
         needed = min(needed, 2 * free + 1)  # Doubling bounds the retries that end below a minimum quantity.
     # A retry needs new units, so retries cannot loop.
     if (needed := max(needed, free + 1)) <= U64_MAX:
-        _add(books, block, Waiting(identifier, asset, giver, needed, until_ms))
+        _add(books, block, Waiting(identifier, asset, deliverer, needed, until_ms))
 
 
 def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:

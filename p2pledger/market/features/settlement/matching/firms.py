@@ -130,17 +130,17 @@ def restate(
     digest = require_instruction(books, identifier).legs_digest
     participants = dict.fromkeys((row.by, counterparty, *(leg.giver for leg in legs)), AffirmationRow())
     has_orphaned_hold = False
-    for account, said in list(participants_of(books, identifier)):
+    for account, affirmation in list(participants_of(books, identifier)):
         if account in participants:
             stands = digest == row.legs_digest or holder_of(books, account) == holder_of(books, row.by)
-            participants[account] = AffirmationRow(said.affirmed and stands, said.held)
+            participants[account] = AffirmationRow(affirmation.affirmed and stands, affirmation.held)
         else:
-            has_orphaned_hold |= said.held
+            has_orphaned_hold |= affirmation.held
             books.put(AffirmationRow, affirmation_key(identifier, account), None)
     if has_orphaned_hold:
         participants[counterparty] = replace(participants[counterparty], held=True)
-    for account, said in participants.items():
-        books.put(AffirmationRow, affirmation_key(identifier, account), said)
+    for account, affirmation in participants.items():
+        books.put(AffirmationRow, affirmation_key(identifier, account), affirmation)
     row = replace(
         row,
         counterparty=counterparty,
@@ -148,8 +148,8 @@ def restate(
         legs_digest=digest,
         stated_digest=b"" if digest == row.legs_digest else row.legs_digest,
         participants=len(participants),
-        affirmed=sum(said.affirmed for said in participants.values()),
-        holds=sum(said.held for said in participants.values()),
+        affirmed=sum(affirmation.affirmed for affirmation in participants.values()),
+        holds=sum(affirmation.held for affirmation in participants.values()),
     )
     books.put(InstructionRow, identifier, row)
     return row

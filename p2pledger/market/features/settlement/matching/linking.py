@@ -75,8 +75,8 @@ def link_side(
     pass_consents(books, key, side.id, side.row, principal)
     trade, own_bit = require_instruction(books, principal), key.bit_of(books, side.sender)
     if trade.is_open and has_own_accounts(books, key, side, link):
-        for account, said in list(participants_of(books, side.id)):
-            is_own = said.affirmed and key.bit_of(books, account) == own_bit
+        for account, affirmation in list(participants_of(books, side.id)):
+            is_own = affirmation.affirmed and key.bit_of(books, account) == own_bit
             if is_own and states_all_deliveries(link.agreed, account, link.legs):
                 trade = with_affirmation(books, block, principal, trade, account)
     row = with_due(books, side.id, side.row, None, 0)
@@ -120,12 +120,12 @@ def pass_consents(books: Books, key: TradeKey, identifier: bytes, side: Instruct
 def with_affirmation(
     books: Books, block: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
 ) -> InstructionRow:
-    said = require_participant(books, identifier, account)
-    if said.affirmed:
+    affirmation = require_participant(books, identifier, account)
+    if affirmation.affirmed:
         return trade
     require_revocable(trade)
     require_able_to_trade(books, block, identifier, trade)
-    books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
+    books.put(AffirmationRow, affirmation_key(identifier, account), replace(affirmation, affirmed=True))
     trade = replace(trade, affirmed=trade.affirmed + 1)
     use_limits(books, identifier, trade, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
     trade = with_agreed_attempt(books, block, identifier, trade)

@@ -30,8 +30,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.matching.terms import (
     MATCHING_FIELDS,
-    MOST_COUNTERPARTS,
-    MOST_NEIGHBOURS,
+    MAX_COUNTERPARTS,
+    MAX_NEIGHBOURS,
     UNSTATED,
     Statement,
 )
@@ -165,7 +165,7 @@ def take_counterpart(
         for group in _groups(mine):
             if best is None or not mine.reference:
                 best, compared = _search(books, group, mine, best, steps)
-                is_unfinished |= compared >= MOST_COUNTERPARTS
+                is_unfinished |= compared >= MAX_COUNTERPARTS
     except _TooCostlyError:
         best, is_unfinished = None, True
     if best is not None:
@@ -223,7 +223,7 @@ def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | Non
     rows = books.rows(Statement, _groups(mine)[search.group], search.after or None)
     for compared, (key, other) in enumerate(rows, 1):
         is_match = mine.matches(other)
-        if is_match or compared == MOST_COUNTERPARTS:
+        if is_match or compared == MAX_COUNTERPARTS:
             return (key, other) if is_match else None, Search(search.instruction, search.group, key)
     return None, None if search.group else Search(search.instruction, 1)
 
@@ -235,7 +235,7 @@ def _search(
 
     Return the best match so far, and the number of comparisons made.
 
-    After ``MOST_COUNTERPARTS`` comparisons, only one row above and one below the cash amount are compared in each
+    After ``MAX_COUNTERPARTS`` comparisons, only one row above and one below the cash amount are compared in each
     further tolerance class.
     """
     cash, compared, after = _cash(mine), 0, None
@@ -259,7 +259,7 @@ def _search(
                     if best is None or apart < best[0]:
                         best = apart, key[32:], other
                 compared += 1
-                if compared >= MOST_COUNTERPARTS:
+                if compared >= MAX_COUNTERPARTS:
                     break
     return best, compared
 
@@ -302,7 +302,7 @@ def nearest(books: Books, mine: Statement, *, ends_at_large: bool = False) -> tu
 
     def first_rows(*prefixes: bytes) -> Iterator[_Row]:
         for prefix in prefixes:
-            for row in islice(books.rows(Statement, parties + prefix), MAX_SIMILAR if prefix else MOST_NEIGHBOURS):
+            for row in islice(books.rows(Statement, parties + prefix), MAX_SIMILAR if prefix else MAX_NEIGHBOURS):
                 yield row
                 if ends_at_large and _leg_count(row[1]) > max_legs:
                     return

@@ -102,9 +102,13 @@ def with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) 
     """Affirm for the deliverers that have the sender's keys. A counterparty always agrees for itself."""
     if row.participants == 2:
         return row
-    for account, said in list(participants_of(books, identifier)):
-        if not said.affirmed and account != row.counterparty and signer_of(books, account) == signer_of(books, row.by):
-            books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=True))
+    for account, affirmation in list(participants_of(books, identifier)):
+        if (
+            not affirmation.affirmed
+            and account != row.counterparty
+            and signer_of(books, account) == signer_of(books, row.by)
+        ):
+            books.put(AffirmationRow, affirmation_key(identifier, account), replace(affirmation, affirmed=True))
             row = replace(row, affirmed=row.affirmed + 1)
     return row
 

@@ -13,7 +13,7 @@ from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.pairing import pair
 from p2pledger.market.features.settlement.matching.placing import is_being_rekeyed
-from p2pledger.market.features.settlement.matching.terms import MOST_COUNTERPARTS
+from p2pledger.market.features.settlement.matching.terms import MAX_COUNTERPARTS
 from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import BEING_REGISTERED, InstructionRow, Matched, require_instruction
@@ -32,7 +32,7 @@ def continue_searches(books: Books, block: BlockContext, parties: bytes) -> int:
     rest, cost = None, 1
     if row is not None and row.is_open and row.matched is Matched.UNMATCHED and not row.conflict:
         statement = statement_of(books, identifier, row, with_accounts=block.has(Gate.PLACE_OF_TRADE))
-        cost = row.leg_count + MOST_COUNTERPARTS // 8
+        cost = row.leg_count + MAX_COUNTERPARTS // 8
         found, rest = match_index.next_page(books, statement, search)
         if found is not None and try_to_join(books, block, identifier, row, lambda: found[0][32:]):
             match_index.remove(books, found[0][32:], found[1])

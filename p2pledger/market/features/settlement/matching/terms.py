@@ -39,13 +39,13 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.schema.forms import since
+from p2pledger.primitives.schema.schemas import since
 
 ACCOUNT_BYTES: Final = 16
 UNSTATED: Final = bytes(ACCOUNT_BYTES)
-MOST_COUNTERPARTS: Final = 256
+MAX_COUNTERPARTS: Final = 256
 """The limit on counterparts, equal in all mandatory fields, among which the best is sought."""
-MOST_NEIGHBOURS: Final = 32
+MAX_NEIGHBOURS: Final = 32
 """The limit on the counterparty's waiting instructions that are compared field by field to name a mismatch."""
 
 

@@ -131,7 +131,9 @@ def _takes_over(books: Books, block: BlockContext, key: TradeKey, report: TradeR
         free_credit(books, trade.id, row)
         halves = [_detach(books, half) for half in (trade.id, row.pair)]
         _make_trade(books, block, report)
-        if any(said.affirmed and key.bit_of(books, each) for each, said in participants_of(books, report.id)):
+        if any(
+            affirmation.affirmed and key.bit_of(books, each) for each, affirmation in participants_of(books, report.id)
+        ):
             # A half that states the other firm's charge links only after the other half has added it.
             for half in [each for each in halves if not _links_half(books, block, key, each, report.id)]:
                 _links_half(books, block, key, half, report.id)
@@ -160,8 +162,8 @@ def _detach(books: Books, half: bytes) -> TradeRecord:
 
     The pair must have no holds. The second half may still carry holds from before the match, so these are cleared.
     """
-    for account, said in list(participants_of(books, half)):
-        books.put(AffirmationRow, affirmation_key(half, account), replace(said, held=False))
+    for account, affirmation in list(participants_of(books, half)):
+        books.put(AffirmationRow, affirmation_key(half, account), replace(affirmation, held=False))
     for index, leg in enumerate(legs_of(books, half)):  # Retention deletes the second half's copy.
         books.put(LegRow, leg_key(half, index), leg)
     row = replace(require_instruction(books, half), pair=b"", is_principal=True, holds=0, added_charges=())
@@ -202,9 +204,9 @@ def without_authority(
     books: Books, identifier: bytes, row: InstructionRow, *, only_revoked: bool = False
 ) -> InstructionRow:
     """Withdraw the automatic affirmations of a venue's instruction, and return its row."""
-    for account, said in list(participants_of(books, identifier)):
-        if said.affirmed and account != row.by and not (only_revoked and has_authorised(books, row.by, account)):
-            books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=False))
+    for account, affirmation in list(participants_of(books, identifier)):
+        if affirmation.affirmed and account != row.by and not (only_revoked and has_authorised(books, row.by, account)):
+            books.put(AffirmationRow, affirmation_key(identifier, account), replace(affirmation, affirmed=False))
             row = replace(row, affirmed=row.affirmed - 1)
     return row
 
@@ -228,9 +230,9 @@ def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRe
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
     """Forget a report's doubt, and the firms' answers to it. Return its row."""
-    for account, said in list(participants_of(books, report.id)):
-        if said.cancels:
-            books.put(AffirmationRow, affirmation_key(report.id, account), replace(said, cancels=False))
+    for account, affirmation in list(participants_of(books, report.id)):
+        if affirmation.cancels:
+            books.put(AffirmationRow, affirmation_key(report.id, account), replace(affirmation, cancels=False))
     return replace(report.row, conflict=b"", cancels=0)
 
 
@@ -265,9 +267,9 @@ def _with_affirmations(
     """
     row, venue = require_instruction(books, trade), source.row.place_of_trade
     wanted, stated = (label_charges(books, legs, venue or row.place_of_trade) for legs in (agreed, source.legs))
-    for account, said in list(participants_of(books, source.id)) if row.is_open else ():
+    for account, affirmation in list(participants_of(books, source.id)) if row.is_open else ():
         receipts = Counter(leg for leg in principal_legs(stated) if leg.taker == account)
-        if said.affirmed and states_all_deliveries(wanted, account, stated) and receipts <= Counter(wanted):
+        if affirmation.affirmed and states_all_deliveries(wanted, account, stated) and receipts <= Counter(wanted):
             if books.row(AffirmationRow, affirmation_key(trade, account)):
                 row = with_affirmation(books, block, trade, row, account)
     return row
@@ -277,7 +279,7 @@ def _bar_to_charges(
     books: Books, block: BlockContext, report: TradeRecord, present: Sequence[LegRow], charges: Sequence[LegRow]
 ) -> str:
     """Return why a venue may not add these charges to the ``present`` legs of the firms' trade; empty if it may."""
-    agreeing = {account for account, said in participants_of(books, report.id) if said.affirmed}
+    agreeing = {account for account, affirmation in participants_of(books, report.id) if affirmation.affirmed}
     if any(each.giver not in agreeing for each in charges):
         return "its trade has matched, and a payer has not authorised the venue"
     try:
@@ -290,15 +292,15 @@ def _bar_to_charges(
 
 def cancel_in_doubt(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
     """Record that a firm takes a report in doubt for its own trade. Once both do, the report is linked to that."""
-    key, said = subject_of(books, identifier, row), dict(participants_of(books, identifier))
+    key, affirmation = subject_of(books, identifier, row), dict(participants_of(books, identifier))
     if key is None or not key.bit_of(books, account):
         raise Refused(Reason.NOT_A_PARTICIPANT, "its two firms say whether it repeats their trade")
-    row = replace(row, cancels=row.cancels + (not said[account].cancels))
-    said[account] = replace(said[account], cancels=True)
-    books.put(AffirmationRow, affirmation_key(identifier, account), said[account])
-    asked = {key.bit_of(books, each) for each in said} - {0}
+    row = replace(row, cancels=row.cancels + (not affirmation[account].cancels))
+    affirmation[account] = replace(affirmation[account], cancels=True)
+    books.put(AffirmationRow, affirmation_key(identifier, account), affirmation[account])
+    requested = {key.bit_of(books, each) for each in affirmation} - {0}
     report, trade = record_of(books, identifier, row), load_trade(books, row.conflict)
-    if asked - {key.bit_of(books, each) for each in said if said[each].cancels}:
+    if requested - {key.bit_of(books, each) for each in affirmation if affirmation[each].cancels}:
         put_instruction(books, identifier, row)
     elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
         _link_report(books, block, key, report, trade)

@@ -33,7 +33,7 @@ from p2pledger.market.features.settlement.queue.rows import (
 )
 from p2pledger.market.features.settlement.queue.serving import gives_way
 from p2pledger.market.features.settlement.rows import Moment, legs_of, require_instruction, with_due
-from p2pledger.market.features.settlement.settling import as_locked, judge_instruction, mark_settled
+from p2pledger.market.features.settlement.settling import as_locked, mark_settled, validate_instruction
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -146,8 +146,8 @@ def _step_of(books: Books, block: BlockContext, identifier: bytes) -> DueStep | 
     for _, leg in in_settlement_order(legs):
         route = leg.giver, FREE_SPOT, leg.taker, FREE_SPOT
         movements.append(Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=leg.asset in outturns))
-    for (giver, asset), units in committed_to(books, identifier, row).items():
-        route = giver, Spot(Bucket.COMMITTED, identifier), giver, FREE_SPOT
+    for (deliverer, asset), units in committed_to(books, identifier, row).items():
+        route = deliverer, Spot(Bucket.COMMITTED, identifier), deliverer, FREE_SPOT
         movements.append(Movement(asset, *route, units, Cause.RETURN, 0))
     return DueStep(identifier, movements, record)
 
@@ -163,7 +163,7 @@ def _settle_group(books: Books, block: BlockContext, group: Sequence[DueStep]) -
     try:
         for step in group:
             row = require_instruction(books, step.id)
-            judge_instruction(books, block, row, legs_of(books, step.id), step.id)
+            validate_instruction(books, block, row, legs_of(books, step.id), step.id)
             draw_commitments(books, block, step.id, row, 0)
         while unmoved := principal or charges:  # A rebate never funds a principal leg.
             if (at := _first_funded(books, block, unmoved)) is None:

@@ -85,7 +85,7 @@ def deliveries_of(legs: Iterable[LegRow]) -> Counter[bytes]:
 def free_units_needed(books: Books, identifier: bytes, row: InstructionRow) -> Counter[bytes]:
     """Return the units that a trade takes from each holding's free balance. Committed units go first."""
     committed = Counter(
-        {asset + giver: units for (giver, asset), units in committed_to(books, identifier, row).items()}
+        {asset + deliverer: units for (deliverer, asset), units in committed_to(books, identifier, row).items()}
     )
     return deliveries_of(legs_of(books, identifier)) - committed
 
@@ -167,7 +167,7 @@ def _wait_for_units(
 ) -> bool:
     """List a trade that is short. Return whether a change of the rules could cure it too."""
     owed, first = deliveries_of(legs), short.asset + short.giver
-    committed = {asset + giver: units for (giver, asset), units in committed_to(books, identifier, row).items()}
+    committed = {asset + deliverer: units for (deliverer, asset), units in committed_to(books, identifier, row).items()}
     share = smallest_part(books, identifier, row) if may_allow_parts(books, short.giver) else None
     lacking = [first]
     if len(legs) <= MAX_HOLDINGS:

@@ -36,7 +36,7 @@ from p2pledger.primitives.market.instructions import Instruct, Origin
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.matching import MAX_ANSWERED_SIDES, SideAnswer, SideAnswers
 from p2pledger.primitives.schema.fields import Blob
-from p2pledger.primitives.schema.forms import ListOf, Operation
+from p2pledger.primitives.schema.schemas import ListOf, Operation
 
 SIDES: Final = ListOf("operations", Blob("operation", 1, 65_536), 1, MAX_ANSWERED_SIDES)
 _REPEATS: Final = (Reason.IDENTIFIER_USED, Reason.RETIRED)

@@ -53,7 +53,7 @@ from p2pledger.primitives.responses.matching import (
 )
 from p2pledger.primitives.responses.views import LegLine, TaskLine
 from p2pledger.primitives.schema.fields import Reference
-from p2pledger.primitives.schema.forms import ListOf
+from p2pledger.primitives.schema.schemas import ListOf
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 

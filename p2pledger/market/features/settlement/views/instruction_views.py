@@ -88,7 +88,7 @@ def instruction(read: Reading, fields: Fields) -> InstructionStatement:
     """The details of one instruction, with the reason code as its sender sees it."""
     identifier = fields.binary("instruction", 32)
     row = _require_instruction(read, identifier)
-    return _told(read, identifier, row, Standing(read, identifier, row, Counterparts(read, MAX_PAIRED_IN_LOOKUP)))
+    return _reported(read, identifier, row, Standing(read, identifier, row, Counterparts(read, MAX_PAIRED_IN_LOOKUP)))
 
 
 def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
@@ -99,7 +99,7 @@ def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
     is_due = row.is_open and not row.is_locked and row.matched is Matched.MATCHED
     trade = principal_of(read.books, identifier)
     short = short_of_legs(read, standing.legs, committed_to(read.books, *trade)) if is_due else ()
-    return InstructionReasons(_told(read, identifier, row, standing), standing.sentence, standing.sides(), short)
+    return InstructionReasons(_reported(read, identifier, row, standing), standing.sentence, standing.sides(), short)
 
 
 def instruction_charges(read: Reading, fields: Fields) -> InstructionCharges:
@@ -118,7 +118,7 @@ def _leg_lines(read: Reading, legs: Iterable[LegRow]) -> tuple[LegLine, ...]:
     return tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs)
 
 
-def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Standing) -> InstructionStatement:
+def _reported(read: Reading, identifier: bytes, row: InstructionRow, standing: Standing) -> InstructionStatement:
     legs = visible_legs(read.scope, read.books, identifier, row)
     principal = identifier if row.is_principal else row.pair
     participants = list(participants_of(read.books, principal))
@@ -139,8 +139,10 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         row.rules_version,
         tuple(MomentLine(name, moment.height, moment.time_ms) for name, moment in moments),
         tuple(
-            ParticipantLine(account, read.owner_name(account), said.affirmed, said.held, said.cancels)
-            for account, said in participants
+            ParticipantLine(
+                account, read.owner_name(account), affirmation.affirmed, affirmation.held, affirmation.cancels
+            )
+            for account, affirmation in participants
         ),
         tuple(orders),
         row.leg_count,
@@ -155,8 +157,8 @@ def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
     """
     row = require_instruction(read.books, principal)
     if row.is_open and row.processing is Processing.ACCEPTED:
-        for account, said in participants_of(read.books, principal):
-            if (row.conflict or not said.affirmed) and read.scope.may_read(account):
+        for account, affirmation in participants_of(read.books, principal):
+            if (row.conflict or not affirmation.affirmed) and read.scope.may_read(account):
                 is_hidden = read.block.has(Gate.AFFIRM_WITHOUT_FEES)
                 return digest_for(read.books, principal, row, account) if is_hidden else row.legs_digest
     return bytes(32)

@@ -180,7 +180,7 @@ class Standing:
             return (self._row.by,)
         if self._row.reason is IsoReason.NMAT:
             listed = participants_of(self._read.books, self._principal)
-            return tuple(account for account, said in listed if not said.affirmed)
+            return tuple(account for account, stated in listed if not stated.affirmed)
         obstacle = obstacle_of(self._read.books, self._principal)
         return (obstacle.owner,) if obstacle is not None and obstacle.owner else self._reason.because_of
 
@@ -244,10 +244,10 @@ class Standing:
                 return _Reason("CANS", f"the ledger cancelled it: {what}{last}")
         return _Reason(str(row.reason), MEANINGS[row.reason])
 
-    def _who(self, said: str) -> tuple[bytes, ...]:
-        """Return the participants whose ``AffirmationRow`` has the flag ``said`` set."""
+    def _who(self, stated: str) -> tuple[bytes, ...]:
+        """Return the participants whose ``AffirmationRow`` has the flag ``stated`` set."""
         listed = participants_of(self._read.books, self._principal)
-        return tuple(account for account, row in listed if getattr(row, said))
+        return tuple(account for account, row in listed if getattr(row, stated))
 
     def _names(self, accounts: Sequence[bytes]) -> str:
         return " and ".join(dict.fromkeys(map(self._read.owner_text, accounts))) or "somebody"
@@ -255,7 +255,7 @@ class Standing:
     def _unaffirmed(self) -> str:
         """Return a sentence that names the participants who have not affirmed; empty if all have."""
         listed = participants_of(self._read.books, self._principal)
-        missing = [account for account, said in listed if not said.affirmed]
+        missing = [account for account, stated in listed if not stated.affirmed]
         return f"not affirmed by {self._names(missing)}" if missing else ""
 
     def _lacking(self) -> _Reason:
@@ -268,13 +268,13 @@ class Standing:
         short = short_of_legs(self._read, self.legs, committed_to(self._read.books, self._principal, trade))
         who = self._read.owner_text(leg.giver)
         liable = [line for line in short if (line.account, line.asset) == (leg.giver, leg.asset)]
-        told = self._lacks_text(liable[0]) if liable else f"{who} lacked {self._read.labels.asset(leg.asset)}"
+        reported = self._lacks_text(liable[0]) if liable else f"{who} lacked {self._read.labels.asset(leg.asset)}"
         if not liable and self._read.scope.may_read(leg.giver, leg.asset):
-            told += ", but now has enough"
-        told += "".join(f"; {self._lacks_text(line)}" for line in short if line not in liable)
+            reported += ", but now has enough"
+        reported += "".join(f"; {self._lacks_text(line)}" for line in short if line not in liable)
         if cause := _without_leg(row.rule):
-            told += f" ({cause})"
-        return _Reason(str(row.reason), told, (leg.giver,))
+            reported += f" ({cause})"
+        return _Reason(str(row.reason), reported, (leg.giver,))
 
     def _lacks_text(self, line: ShortLine) -> str:
         return lacks_text(line, self._read.labels.asset(line.asset))

@@ -119,8 +119,8 @@ def _instruction_tasks(
         if row.holds and not row.conflict:
             yield from (
                 TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
-                for account, said in participants_of(books, identifier)
-                if said.held and account in accounts
+                for account, affirmation in participants_of(books, identifier)
+                if affirmation.held and account in accounts
             )
         return
     yield from buy_in_tasks(read, identifier, row, about, accounts)
@@ -144,7 +144,7 @@ def _instruction_tasks(
         return
     needs_booking = row.is_side and row.is_unmatched and read.block.has(Gate.FIRMS_MATCH)
     takes_part = False
-    for account, said in participants_of(books, identifier):
+    for account, affirmation in participants_of(books, identifier):
         if account not in accounts:
             continue
         takes_part = True
@@ -162,16 +162,16 @@ def _instruction_tasks(
             needs_booking
             and account != row.by
             and signer_of(books, account) == signer_of(books, row.counterparty)
-            and not said.held
+            and not affirmation.held
         ):
             continue  # The counterparty's side will choose and affirm its accounts.
-        elif not said.affirmed:
+        elif not affirmation.affirmed:
             what = f"{about} waits to be affirmed{_difference(read, identifier, row, account, breaks)}"
             yield TaskLine("affirm", identifier, account, deadline_ms, what)
-        if said.held:
+        if affirmation.held:
             yield TaskLine("set_hold", identifier, account, deadline_ms, f"{about} is on hold at your request")
         may_cancel = not row.is_bilateral or account in (row.by, row.counterparty)
-        if row.cancels and may_cancel and not said.cancels and row.matched is Matched.MATCHED:
+        if row.cancels and may_cancel and not affirmation.cancels and row.matched is Matched.MATCHED:
             yield TaskLine("cancel", identifier, account, deadline_ms, f"{about} is asked to be cancelled")
     obstacle = obstacle_of(books, identifier)
     if obstacle is not None and obstacle.cause is ObstacleKind.RULE and obstacle.owner in accounts:
@@ -188,7 +188,10 @@ def _report_tasks(
     books, participants = read.books, dict(participants_of(read.books, identifier))
     if not row.conflict or (key := subject_of(books, identifier, row)) is None:
         return
-    answered = {0, *(key.bit_of(books, account) for account, said in participants.items() if said.cancels)}
+    answered = {
+        0,
+        *(key.bit_of(books, account) for account, affirmation in participants.items() if affirmation.cancels),
+    }
     what = (
         f"the report {row.name or identifier.hex()[:8]} of {read.called(row.by)} is held back, because {wait.sentence}"
     )
@@ -218,29 +221,29 @@ def _cover_tasks(
 
     Nothing is reserved for it yet, so deliveries of earlier instructions are deducted. Their receipts are not counted.
     """
-    for (giver, asset), needed in needed_free(read, identifier, row).items():
-        if giver not in accounts:
+    for (deliverer, asset), needed in needed_free(read, identifier, row).items():
+        if deliverer not in accounts:
             continue
-        if (giver, asset) not in left:
-            frozen = frozen_amount(read, asset, giver)
-            left[giver, asset] = read.books.holding(asset, giver).free - frozen, frozen
-        available, frozen = left[giver, asset]
+        if (deliverer, asset) not in left:
+            frozen = frozen_amount(read, asset, deliverer)
+            left[deliverer, asset] = read.books.holding(asset, deliverer).free - frozen, frozen
+        available, frozen = left[deliverer, asset]
         if available >= needed:
-            left[giver, asset] = available - needed, frozen
+            left[deliverer, asset] = available - needed, frozen
             continue
         if available + frozen >= needed:
             sentence = f"{about} is not covered while {units_text(read, frozen, asset)} are frozen"
-            yield TaskLine("restricted", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
+            yield TaskLine("restricted", identifier, deliverer, cover_deadline_ms(read, identifier, row), sentence)
             continue
-        lacks = shortfall_text(read, giver, asset, needed - available)
+        lacks = shortfall_text(read, deliverer, asset, needed - available)
         market = market_of(read.books, row.calendar)
         is_guaranteed = market is not None and row.by == market.central_counterparty  # Such a side does not expire.
         last = "" if is_guaranteed else f"it is cancelled unless it settles by {day_text(row.expires_ms // DAY_MS)}"
-        cure = _other_cure(read, identifier, giver)
+        cure = _other_cure(read, identifier, deliverer)
         sentence = "; ".join(
             filter(None, (f"{lacks} for {about}", cure, priority_text(read, identifier, names_customers=True), last))
         )
-        yield TaskLine("cover", identifier, giver, cover_deadline_ms(read, identifier, row), sentence)
+        yield TaskLine("cover", identifier, deliverer, cover_deadline_ms(read, identifier, row), sentence)
 
 
 def _other_cure(read: Reading, identifier: bytes, account: bytes) -> str:

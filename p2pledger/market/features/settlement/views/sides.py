@@ -90,7 +90,9 @@ def rejected_sides(
 def rejection_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     for identifier, row, deadline_ms in rejected_sides(read.books, accounts):
         participants = participants_of(read.books, principal_of(read.books, identifier)[0])
-        names = [read.called(account) for account, said in participants if said.cancels and account != row.by]
+        names = [
+            read.called(account) for account, affirmation in participants if affirmation.cancels and account != row.by
+        ]
         why = f" by {names[0]}" if names else f": {CANNOT_TRADE}" if row.rule == CANNOT_TRADE else " with its trade"
         what = f"instruction {row.own_reference} was rejected{why}"
         if row.matched is Matched.MATCHED:

@@ -128,7 +128,7 @@ function tradeColumns(queue, party, assets) {
   const otherSide = (row) => (isOwn(row, row.line.by) || (isByOwnBroker(row) && !isOwn(row, row.line.counterparty)) ? "counterparty" : "by");
   const legLine = (row, leg) => h("div", { class: "leg" },
     h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
-  const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.giver_label, leg.taker_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
+  const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.deliverer_label, leg.receiver_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
   const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(labelled(row, each, side))))) });
   return [
     { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held"))), row.broker && h("span", { class: "why" }, said("task", "ask_broker"), ": ", account(row.broker, "signer"))] },

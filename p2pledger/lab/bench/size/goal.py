@@ -21,7 +21,7 @@ MIN_FAULT_TOLERANT: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class Goal:
     """The goal: at ``rate`` trades a second, 99 % are final within ``objective_ms``.
 
     ``network`` is a manifest for ``placed``, and ``links`` describes it in words. The parameters begin at ``start``,

@@ -231,28 +231,28 @@ class Maybe(Field):
 SchemaFields: TypeAlias = tuple[Field, ...]
 
 
-def values_of(form: SchemaFields, record: Any) -> tuple[Value, ...]:
+def values_of(schema: SchemaFields, record: Any) -> tuple[Value, ...]:
     """Return a record's attributes as the array that is encoded."""
-    return tuple([field.encode(getattr(record, field.name)) for field in form])
+    return tuple([field.encode(getattr(record, field.name)) for field in schema])
 
 
-def read_fields(form: SchemaFields, fields: Fields) -> list[Any]:
+def read_fields(schema: SchemaFields, fields: Fields) -> list[Any]:
     """Read the values of all fields of a schema, in order."""
-    return [field.read(fields) for field in form]
+    return [field.read(fields) for field in schema]
 
 
-def plain_shapes(form: SchemaFields) -> tuple[Shape, ...] | None:
+def plain_shapes(schema: SchemaFields) -> tuple[Shape, ...] | None:
     """Return the shapes for ``core.has_shape`` if all fields are numbers, bytes or lists of these; otherwise None."""
-    for field, _ in walk_fields(form):
+    for field, _ in walk_fields(schema):
         is_scalar = type(field).read is Field.read and field.shape[0] in ("number", "bytes")
         if not is_scalar and type(field) is not ListOf:
             return None
-    return tuple([field.shape for field in form])
+    return tuple([field.shape for field in schema])
 
 
-def walk_fields(form: SchemaFields, depth: int = 0) -> Iterator[tuple[Field, int]]:
+def walk_fields(schema: SchemaFields, depth: int = 0) -> Iterator[tuple[Field, int]]:
     """Yield all fields of a schema, including nested ones, each with its nesting depth."""
-    for field in form:
+    for field in schema:
         yield field, depth
         if isinstance(field, ListOf | Maybe):
             yield from walk_fields((field.item,), depth + 1)
@@ -260,9 +260,9 @@ def walk_fields(form: SchemaFields, depth: int = 0) -> Iterator[tuple[Field, int
             yield from walk_fields(field.form, depth + 1)
 
 
-def schema_versions(form: SchemaFields) -> set[int]:
+def schema_versions(schema: SchemaFields) -> set[int]:
     """Return version 1 and the rules versions that added a field or raised a limit, at any depth of a schema."""
-    inside = [field for field, _ in walk_fields(form)]
+    inside = [field for field, _ in walk_fields(schema)]
     return {1, *[field.since for field in inside], *[version for one in inside for _, version in one.former_limits]}
 
 
@@ -359,9 +359,9 @@ def _field_from_annotation(hint: Any, name: str, *, is_item: bool = False) -> Fi
         field = _plain_field(hint, _item_name(hint) if is_item else name)
     else:
         field = replace(given, name=given.name if is_item else name)
-    said = [pair for mark in marks if isinstance(mark, _FieldOptions) for pair in mark.attributes]
-    attributes = dict(said)
-    if raised := sorted([value for name, value in said if name == "raised"]):
+    stated = [pair for mark in marks if isinstance(mark, _FieldOptions) for pair in mark.attributes]
+    attributes = dict(stated)
+    if raised := sorted([value for name, value in stated if name == "raised"]):
         attributes["raised"] = (*field.raised, *raised)
         if isinstance(field, Text | ListOf):
             attributes["first_most"], attributes["more_since"] = raised[0]
@@ -416,21 +416,20 @@ def generate_function(kind: type[Any], source: str, **names: Any) -> Any:
     that holds the record: its number, counted from 1, and its fields. ``names`` are the other names that ``source``
     uses.
     """
-    form = schema_of(kind)
+    schema = schema_of(kind)
     if "{numbered}" in source:
         counts = schema_history_of(kind).counts
-        array = f"(1, {_encode_fields_source(form[: counts[0]], 'self', names)})"
+        array = f"(1, {_encode_fields_source(schema[: counts[0]], 'self', names)})"
         for number, (start, end) in enumerate(pairwise(counts), 2):
-            is_set = [f"self.{one.name}{' is not None' * isinstance(one, Maybe)}" for one in form[start:end]]
-            array = (
-                f"({number}, {_encode_fields_source(form[:end], 'self', names)}) if {' or '.join(is_set)} else {array}"
-            )
+            is_set = [f"self.{one.name}{' is not None' * isinstance(one, Maybe)}" for one in schema[start:end]]
+            encoded = _encode_fields_source(schema[:end], "self", names)
+            array = f"({number}, {encoded}) if {' or '.join(is_set)} else {array}"
         source = source.replace("{numbered}", array)
     if "{first}" in source:
-        first = tuple([part for part in form if part.since == 1])
+        first = tuple([part for part in schema if part.since == 1])
         source = source.replace("{first}", _encode_fields_source(first, "self", names))
     if "{written}" in source:
-        source = source.replace("{written}", _encode_fields_source(form, "self", names))
+        source = source.replace("{written}", _encode_fields_source(schema, "self", names))
     return eval(source, names)
 
 
@@ -455,9 +454,9 @@ def _read_and_check(read: Callable[[Fields], Any], fields: Fields) -> Any:
 def trusted_decoder_of(kind: type[Any]) -> Callable[..., Any]:
     """Return a function that builds a record from trusted encoded values, in any of its schemas."""
     names: dict[str, Any] = {}
-    form = schema_of(kind)
-    given = [f"_{at}" for at in range(len(form))]
-    values = [_decode_source(field, name, names) for field, name in zip(form, given, strict=True)]
+    schema = schema_of(kind)
+    given = [f"_{at}" for at in range(len(schema))]
+    values = [_decode_source(field, name, names) for field, name in zip(schema, given, strict=True)]
     for at, default in enumerate(schema_history_of(kind).defaults, schema_history_of(kind).counts[0]):
         given[at] += f"={default!r}"
     return accelerate("restore", conversion_of(kind))(generate_constructor(kind, given, values, names))
@@ -499,9 +498,9 @@ def _bind_name(thing: Any, names: dict[str, Any]) -> str:
     return name
 
 
-def _encode_fields_source(form: SchemaFields, of: str, names: dict[str, Any]) -> str:
+def _encode_fields_source(schema: SchemaFields, of: str, names: dict[str, Any]) -> str:
     """Return source code that encodes the fields of the record ``of``, each followed by a comma."""
-    return "".join([_encode_source(part, f"{of}.{part.name}", names) + ", " for part in form])
+    return "".join([_encode_source(part, f"{of}.{part.name}", names) + ", " for part in schema])
 
 
 def _encode_source(field: Field, of: str, names: dict[str, Any]) -> str:
@@ -675,12 +674,12 @@ class Operation(SchemaRecord):
         if not hasattr(cls, "code"):
             return {}
         write = generate_function(cls, "lambda self: (_code, {written})", _code=cls.code)
-        said = {"values": write, "read": staticmethod(reader_of(cls)), "complete": staticmethod(Operation.complete)}
+        stated = {"values": write, "read": staticmethod(reader_of(cls)), "complete": staticmethod(Operation.complete)}
         growth = schema_history_of(cls)
         if growth.defaults:
-            said["values"] = lambda self: growth.strip_defaults(write(self))
-            said["complete"] = staticmethod(partial(growth.fill_defaults, what=operation_name(cls), skip=1))
-        return {**said, "grown": max(cls.rules_version, *schema_versions(cls.form))}
+            stated["values"] = lambda self: growth.strip_defaults(write(self))
+            stated["complete"] = staticmethod(partial(growth.fill_defaults, what=operation_name(cls), skip=1))
+        return {**stated, "grown": max(cls.rules_version, *schema_versions(cls.form))}
 
     def values(self) -> tuple[Value, ...]:
         """Return the operation as the array that is encoded: its code, then its fields."""
