@@ -297,6 +297,5 @@ class Live:
 
 
 def _event(name: str, cursor: str, data: Any) -> str:
-    return (
-        f"event: {name}\n{f'id: {cursor}{chr(10)}' if cursor else ''}data: {json.dumps(data, ensure_ascii=False)}\n\n"
-    )
+    id_line = f"id: {cursor}\n" if cursor else ""
+    return f"event: {name}\n{id_line}data: {json.dumps(data, ensure_ascii=False)}\n\n"
