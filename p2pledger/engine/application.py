@@ -27,6 +27,7 @@ if TYPE_CHECKING:  # The package root imports this file, and must load nothing e
     from p2pledger.primitives.chain.blocks import Block, Header
     from p2pledger.primitives.chain.genesis import Genesis
     from p2pledger.primitives.chain.messages import Query
+    from p2pledger.primitives.errors import NodeStopped
     from p2pledger.primitives.responses.queries import Reply
 
 Log: TypeAlias = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
@@ -185,6 +186,19 @@ class Application(Protocol[AccessT]):
         rules_version: int,
     ) -> Mapping[bytes, TrialRefusal]:
         """Return, by their bytes, the verified transactions (id, bytes) that should not enter the mempool.
+
+        A node asks only if its genesis names a user's application.
+        """
+
+    def find_obstacle(self, state: Readable, genesis: Genesis, *, is_certified: bool) -> NodeStopped | None:
+        """Return why this process must not execute the block after a state yet, such as missing code; else None.
+
+        ``is_certified`` means that a final block has the roots with which the result is compared. A node asks only if
+        its genesis names a user's application.
+        """
+
+    def explain_other_result(self, state: Readable, genesis: Genesis, height: int) -> NodeStopped | None:
+        """Return the stop for a block whose certified roots differ here, if this process's environment may be why.
 
         A node asks only if its genesis names a user's application.
         """

@@ -28,7 +28,7 @@ from p2pledger.market.index.launcher import keep_index
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.guests import GUEST_QUERIES
 from p2pledger.market.reading.readers import Reader, is_closed
-from p2pledger.market.serving import queries, streams
+from p2pledger.market.serving import environment, queries, streams
 from p2pledger.market.serving.contents import concerns
 from p2pledger.market.serving.members import Members
 from p2pledger.market.sweep import next_work_ms
@@ -71,6 +71,8 @@ class _Market:
 
     genesis_state = staticmethod(genesis_state)
     try_transactions = staticmethod(try_calls)
+    find_obstacle = staticmethod(environment.find_obstacle)
+    explain_other_result = staticmethod(environment.explain_other_result)
     next_task_ms = staticmethod(next_work_ms)
     effort = staticmethod(queries.effort)
     prepare = staticmethod(queries.prepare)

@@ -334,6 +334,7 @@ class Reason(IntEnum):
     BAD_CALL = 621, "The application has no such method, or the arguments do not fit it."
     APPLICATION_REJECTED = 622, "The application rejected the call."
     APPLICATION_FAILED = 623, "The application raised an exception, or exceeded a limit."
+    APPLICATION_MIGRATING = 624, "The application is migrating its store; repeat the call when the upgrade has ended."
 
     @property
     def is_receipt_code(self) -> bool:

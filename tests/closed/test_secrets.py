@@ -51,6 +51,7 @@ The third is public."""
 OF_APPLICATIONS = (
     *("/application", "/application/events", "/application/queries/{method}", "/application/results/{id}"),
     *("/views/application", "/views/application_events", "/views/application_query", "/views/application_result"),
+    "/views/application_status",
 )
 """This market's genesis names no application."""
 

@@ -39,7 +39,8 @@ async def health_of(own_node: Queries) -> Health:
     reported = parse_json(str(text))
     reported["unheard"] = tuple(reported["unheard"])
     for name, kind in ("connected", PeerHealth), ("latencies", StageLatency), ("performance", PeerPerformance):
-        reported[name] = tuple(kind(*(line[item.name] for item in fields(kind))) for line in reported.get(name, ()))
+        known = {item.name for item in fields(kind)}
+        reported[name] = tuple(kind(**{key: line[key] for key in known & line.keys()}) for line in reported.get(name, ()))
     return Health(**{item.name: reported[item.name] for item in fields(Health) if item.name in reported})
 
 

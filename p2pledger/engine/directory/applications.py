@@ -11,6 +11,7 @@ import inspect
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -21,8 +22,9 @@ from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.applications.code import ApplicationCode, allow_code, allow_finder, load_code
 from p2pledger.primitives.applications.interface import Application
 from p2pledger.primitives.applications.packages import digest_of_source, is_package
-from p2pledger.primitives.chain.genesis import PYTHON_VERSION, Genesis, GenesisApplication
+from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.responses.releases import MAX_REPORTED_APPLICATIONS
 
 APPLICATION_FOLDER: Final = "application"
 
@@ -83,22 +85,12 @@ def allow_applications(genesis: Genesis, given: Applications) -> None:
 
 def _read_for(genesis: Genesis, given: Applications) -> list[ApplicationCode]:
     if given:
-        _require_same_python(require_application(genesis))  # Before any file is executed.
+        require_application(genesis)  # Before any file is executed.
     versions, replacements = read_applications(given), dict[bytes, str]()
     for code in versions:
         if code.replaces:
             _require_same_replacement(replacements.setdefault(code.replaces, _label_of(code)), code)
     return versions
-
-
-def _require_same_python(entry: GenesisApplication) -> None:
-    if entry.python != PYTHON_VERSION:
-        raise BadConfiguration(
-            f"this network's application needs Python {entry.python}, and this is {PYTHON_VERSION}",
-            why="another version can give other results",
-            hint=f"Install p2pledger in Python {entry.python}",
-            code="interpreter_options",
-        )
 
 
 def _label_of(code: ApplicationCode) -> str:
@@ -168,7 +160,6 @@ def allow_installed(directory: Path, genesis: Genesis) -> None:
     """Let this process run the versions in a node's directory. Call it only for a directory of the user's own."""
     if genesis.application is None:
         return
-    _require_same_python(genesis.application)
     directory = directory.absolute()
     folder = directory / APPLICATION_FOLDER
     allow_finder(genesis.network_id, str(folder), partial(_load_installed, directory))
@@ -184,6 +175,16 @@ def find_installed(directory: Path, digest: bytes) -> Path | None:
     """Return the file of a version in a node's directory, or None."""
     paths = [directory / APPLICATION_FOLDER / f"{digest.hex()}{suffix}" for suffix in (".py", ".package")]
     return next((path for path in paths if path.exists()), None)
+
+
+def list_installed(directory: Path) -> tuple[bytes, ...]:
+    """Return the hashes of the versions that were last installed in a node's directory."""
+    found = []
+    with suppress(OSError), os.scandir(directory / APPLICATION_FOLDER) as entries:
+        for entry in entries:
+            if re.fullmatch(r"[0-9a-f]{64}\.(py|package)", entry.name):
+                found.append((entry.stat().st_mtime_ns, bytes.fromhex(entry.name[:64])))
+    return tuple(digest for _, digest in sorted(found)[-MAX_REPORTED_APPLICATIONS:])
 
 
 def _load_installed(directory: Path, digest: bytes, name: str) -> ApplicationCode | None:

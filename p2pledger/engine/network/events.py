@@ -137,12 +137,14 @@ class OperatorSettings:
     """The operator's limits, and the shell's services. The peer also begins to ask others for their releases.
 
     ``is_introduced`` and ``queries`` become ``Peer.is_introduced`` and ``Peer.shell_queries``.
+    ``installed_applications`` returns the hashes that the query ``release`` reports.
     """
 
     is_read_only: bool
     mempool_bytes: int
     is_introduced: Callable[[bytes], bool]
     queries: Mapping[str, Callable[[Query], Answer]]
+    installed_applications: Callable[[], tuple[bytes, ...]] = tuple
 
 
 @dataclass(frozen=True, slots=True)

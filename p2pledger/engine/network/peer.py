@@ -450,6 +450,7 @@ class Peer:
                 self.is_introduced = setting.is_introduced
                 self.shell_queries.update(setting.queries)
                 self.reports.sends_queries = True
+                self.reports.installed_applications = setting.installed_applications
             case MetersSet():
                 self.node.observe_finality, self.node.time_execution = setting.observe_finality, setting.time_execution
             case PortBound(port):

@@ -8,6 +8,7 @@ The exchange also measures the round trip. A freshness probe goes just before it
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
@@ -32,11 +33,11 @@ class PeerReports(PeerProtocol):
     def __init__(self, host: Host) -> None:
         self._host = host
         self.sends_queries = False
+        self.installed_applications: Callable[[], tuple[bytes, ...]] = tuple
 
     def answer(self, query: Query) -> Answer:
-        return Answer(
-            query.request, "", NodeRelease.of_this_node(self._host.now_ms + self._host.node.clock.offset_ms).values()
-        )
+        time_ms = self._host.now_ms + self._host.node.clock.offset_ms
+        return Answer(query.request, "", NodeRelease.of_this_node(time_ms, self.installed_applications()).values())
 
     def on_connect(self, session: PeerSession) -> None:
         self.query_release(session)

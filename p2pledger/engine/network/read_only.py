@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.events import Setting
 from p2pledger.engine.network.queries import NodeStatus
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.obstacles import Obstacles
 from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -61,6 +62,8 @@ class ReadOnlyNode(Protocol):
     def next_rules_version(self) -> int: ...
     @property
     def rules(self) -> RulesVersions: ...
+    @property
+    def obstacles(self) -> Obstacles: ...
     @property
     def final_block(self) -> Block: ...
     @property

@@ -250,7 +250,8 @@ class SimplexExchange(BlockExchange):
         }
         if requested := sync.next_request(ready, height, height, host.now_ms, node.is_executed):
             self._requested_height = requested[1]
-            self._request_piece(*requested, min(MAX_SYNC_BLOCKS, 2 * node.parameters.epoch_blocks))
+            epochs = 1 if self._needs_child(height) else 2  # The validators of no later one may be known.
+            self._request_piece(*requested, min(MAX_SYNC_BLOCKS, epochs * node.parameters.epoch_blocks))
         if sync.is_waiting:
             self._sync_due_ms = sync.due_ms
         elif ahead:
@@ -259,12 +260,16 @@ class SimplexExchange(BlockExchange):
     def _may_request_above(self, height: int) -> bool:
         """Return whether the piece above this final height fits the window, and could be verified by now."""
         node, restart = self._node, self._node.pending_restart
-        if height == node.final_height:
+        if height == node.final_height or self._needs_child(height):
             return True
         if height - node.final_height > _MAX_BACKLOG_BLOCKS or (restart is not None and height >= restart.base_height):
             return False
         epoch_after, epoch = node.epochs.epoch_after, node.epochs.epoch_after(node.final_height)
         return epoch_after(height) == epoch or epoch_after(height + MAX_SYNC_BLOCKS) <= epoch + 1
+
+    def _needs_child(self, height: int) -> bool:
+        """Return whether the block of this height may wait for a final child, to compare its result with."""
+        return self._node.obstacles.current is not None and height == self._node.final_height + 1
 
     def _request_piece(self, session: PeerSession, from_height: int, limit: int) -> None:
         session.pacer.charge(limit, self._host.now_ms)

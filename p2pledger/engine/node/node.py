@@ -51,6 +51,7 @@ from p2pledger.engine.node.heaviest import HeaviestChainFamily
 from p2pledger.engine.node.intake import Intake
 from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.mempool import Mempool
+from p2pledger.engine.node.obstacles import Obstacles
 from p2pledger.engine.node.outbox import NodeEffect, Outbox
 from p2pledger.engine.node.proposal_counts import ProposalCounts
 from p2pledger.engine.node.proposals import Proposals
@@ -65,7 +66,7 @@ from p2pledger.engine.node.trials import Trials
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
 from p2pledger.primitives.chain.activation import ActivateRules
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
 from p2pledger.primitives.chain.restarts import Restart
@@ -154,6 +155,7 @@ class Node:
         """The port of this node's history index; 0 while it is starting, and None if there is none."""
         self._spec = Chainspec.of(genesis, faults)
         self.rules = RulesVersions(self._spec, self.out)
+        self.obstacles = Obstacles(genesis, self.application, self.out)
         """Determines the rules version of each block."""
         self._family: ConsensusFamily = (
             SimplexFamily(self, recovery, quorum=quorum, faults=faults)
@@ -311,7 +313,7 @@ class Node:
     @property
     def next_timer_ms(self) -> int | None:
         """When ``tick`` is due."""
-        times = [self._engine_timer_ms, self._build_timer_ms, *self._intake.timers_ms()]
+        times = [self._engine_timer_ms, self._build_timer_ms, self.obstacles.retry_ms, *self._intake.timers_ms()]
         due_ms = self._next_task_ms(self._family.tip)
         if due_ms is not None and (at_ms := self.clock.to_steady_ms(self._family.tip, due_ms)) > self.out.now_ms:
             times.append(at_ms)  # later it is unfinished work, which has timers of its own
@@ -455,6 +457,7 @@ class Node:
             self.step_engine(consensus.TimerFired())
         if self._build_timer_ms is not None and now_ms >= self._build_timer_ms:
             self._build_timer_ms = None
+        self.obstacles.tick()
         self._intake.tick()
         return self.out.drain()
 
@@ -717,6 +720,11 @@ class Node:
             # Who has accepted a block holds its batches; the proposer surely did.
             self._intake.request_batches(missing, (header.proposer,))
             return
+        child = next(self.chain.finals_above(entry), None)
+        restart = self._family.pending_restart  # Its first block has the roots of its base.
+        is_certified = child is not None or (restart is not None and entry.final)
+        if self.obstacles.must_wait(parent.outcome.version, is_certified=is_certified):
+            return
         entry.executing = True
         columns, size_bytes, work, cost_us = [], 0, 0, 100
         for digest in block.digests:
@@ -741,6 +749,8 @@ class Node:
                 sentence = f"block {block.id.hex()[:16]} at height {block.height} cannot be executed: {outcome}"
                 self.out.put(self._family.on_execution_failed(outcome, sentence))
                 return
+            if child is not None and self._halt_if_environment_differs(version, outcome, child.block.header):
+                return
             self.chain.record_outcome(entry, outcome)
             entry.executed_ms = self.out.now_ms
             if len(outcome.told) > _MAX_BOUNDED_IN_PYTHON:
@@ -764,6 +774,14 @@ class Node:
             self.out.schedule_job(self.time_execution(run), on_executed, cost_us=cost_us, kind=JobKind.UNBOUNDED)
         else:
             self.out.schedule_inline_job(self.time_execution(run), on_executed, cost_us=cost_us, max_us=work)
+
+    def _halt_if_environment_differs(self, parent: core.Version, outcome: Outcome, child: Header) -> bool:
+        """Halt before a result is stored, if another Python or library may be why it is not the certified one."""
+        if not self.genesis.application or (child.parent_state_root, child.parent_receipts_root) == outcome.roots:
+            return False
+        if stop := self.application.explain_other_result(parent, self.genesis, child.height - 1):
+            self.out.put(Halt(stop.code, str(stop)))
+        return stop is not None
 
     def _abandoned_head_state(self, parent: Entry) -> core.Version | None:
         """Return the state of an abandoned head in place of the parent's. Tests inject this fault on purpose."""

@@ -56,7 +56,7 @@ def replay(
         certified = (Outcome(version, b"", b"", version.root(), block.header.parent_receipts_root), height - 1)
     for next_height in range(height + 1, recovery.final_height + 1):
         following = _read_final_block(archive, next_height)
-        _check_against_next_header(block_id, outcome, following)
+        _check_against_next_header(genesis, application, block_id, outcome, following)
         certified = (outcome, next_height - 1)
         outcome = _execute_block(genesis, spec, archive, application, outcome.version, following, recovery.on_final)
         block, block_id = following, following.id
@@ -78,7 +78,7 @@ def verified_states(
     spec = Chainspec.of(genesis)
     for block, following in pairwise(_read_final_block(archive, at) for at in range(heights.start, heights.stop + 1)):
         outcome = _execute_block(genesis, spec, archive, application, version, block, on_final)
-        _check_against_next_header(block.id, outcome, following)
+        _check_against_next_header(genesis, application, block.id, outcome, following)
         yield block, (version := outcome.version)
 
 
@@ -99,9 +99,15 @@ def _execute_block(
     return outcome
 
 
-def _check_against_next_header(block_id: bytes, outcome: Outcome, following: Block) -> None:
+def _check_against_next_header(
+    genesis: Genesis, application: Application[Any], block_id: bytes, outcome: Outcome, following: Block
+) -> None:
     header = following.header
     if header.parent != block_id or (header.parent_state_root, header.parent_receipts_root) != outcome.roots:
+        if genesis.application and (
+            stop := application.explain_other_result(outcome.version, genesis, header.height - 1)
+        ):
+            raise stop
         raise NodeStopped(
             f"replaying the stored blocks gives a different state after height {following.height - 1}",
             why=f"root {outcome.state_root.hex()} here, {header.parent_state_root.hex()} in the next header",

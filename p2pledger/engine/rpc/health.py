@@ -25,7 +25,8 @@ STATES: Final = (*HEALTHY_STATES, "waiting", "connecting", "catching_up", "obser
 class PeerHealth:
     """A connected node, as it describes itself. ``rules``: the newest rules version that it can run.
 
-    ``clock_offset_ms``: its clock minus that of the reporting node; None until it is measured.
+    ``clock_offset_ms``: its clock minus that of the reporting node; None until it is measured. If the network has
+    an application, ``python`` is its minor version, and ``applications`` has the hashes that it has installed last.
     """
 
     name: str
@@ -33,6 +34,8 @@ class PeerHealth:
     release: str
     rules: int
     clock_offset_ms: int | None
+    python: str = ""
+    applications: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

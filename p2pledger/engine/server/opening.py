@@ -30,6 +30,7 @@ from p2pledger.engine.directory.restore_detection import (
 )
 from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.network.peer import INLINE_US, Peer
+from p2pledger.engine.network.read_only import ReadOnlyPeer
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
@@ -41,7 +42,7 @@ from p2pledger.engine.server.observability.journal import Journal
 from p2pledger.engine.server.observability.latencies import Latencies, TimedKeypair
 from p2pledger.engine.server.observability.slow_calls import watch_slow_calls
 from p2pledger.engine.server.opened_node import OpenNode
-from p2pledger.engine.server.running import MakePeer, PeerInterface
+from p2pledger.engine.server.running import MakePeer, PeerInterface, as_standard_peer
 from p2pledger.engine.server.safety_stop import (
     require_no_stop,
     require_not_ended,
@@ -69,6 +70,8 @@ from p2pledger.primitives.keys import Keypair
 
 _MAX_CLOCK_LAG_MS: Final = 1_000
 """How far the machine's clock may be behind the ledger before a warning is logged."""
+_RECENT_VIEWS: Final = 16
+"""A validator with votes further above its newest block is fetching its chain again."""
 _REPAIRABLE_CODES: Final = (DamagedStore.code, "missing_block", "missing_batch", "no_snapshot")
 
 
@@ -201,6 +204,8 @@ async def _open_once(
                 config, genesis, unwatched, store, journal, cause, has_peers=has_peers, on_port=on_repair_port
             )
             config = replace(config, listen_port=port)
+        if genesis.application and not config.read_only:
+            _require_environment(as_standard_peer(peer), store)
         if feed is not None:
             feed.end_replay()
         if store.is_below_pruned_votes():
@@ -258,6 +263,21 @@ async def _open_once(
             await trio.to_thread.run_sync(checkpoints.write_now, peer)
             if feed is not None:  # No start executes the blocks below that checkpoint again.
                 await trio.to_thread.run_sync(feed.flush)
+
+
+def _require_environment(peer: ReadOnlyPeer | None, store: Store) -> None:
+    """Raise BadConfiguration if a validator has another Python or library than its ledger names.
+
+    Any other node may still have to catch up with a vote that names them. It starts, and waits at the newest block.
+    """
+    if peer is None or not store.may_vote:
+        return
+    node = peer.node
+    has_seat = node.validators.signer_index(node.keypair.public_key) is not None
+    if has_seat and store.highest_voted_view() <= node.final_block.header.view + _RECENT_VIEWS:
+        obstacle = node.application.find_obstacle(node.final_version, peer.genesis, is_certified=False)
+        if obstacle is not None and obstacle.code != "application_missing":
+            raise BadConfiguration(obstacle.what, why=obstacle.why, hint=obstacle.hint, code=obstacle.code)
 
 
 def _load_node_key(config: ServerConfig, genesis: Genesis) -> Keypair:

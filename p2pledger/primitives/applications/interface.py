@@ -28,7 +28,8 @@ class Application:
     """The base class of an application (docs/start/applications.md).
 
     A subclass marks its methods with ``transaction``, ``query``, ``scheduled`` and ``invariant``. It may define
-    ``setup(self, ctx)``, ``migrate(self, ctx)`` and the static method ``workload(random, number)``.
+    ``setup(self, ctx)``, ``migrate(self, ctx)`` or ``migrate(self, ctx, after)``, and the static method
+    ``workload(random, number)``.
     """
 
     replaces: ClassVar[str] = ""
@@ -134,8 +135,10 @@ def _describe(kind: type, name: str, marked: str, function: Any) -> MethodLine:
         raise _bad_method(kind, name, f"its annotations cannot be read: {error}") from None
     if len(declared) < 2 or type_text(hints.get(declared[1].name)):
         raise _bad_method(kind, name, "its first parameters must be self and ctx")
+    if name == "migrate" and [each.name for each in declared[2:]] == ["after"]:
+        return MethodLine(name, marked, (MethodParameter("after", "", is_required=True),), "")
     if marked in ("hook", "invariant") and declared[2:]:
-        raise _bad_method(kind, name, "it takes only self and ctx")
+        raise _bad_method(kind, name, "it takes only self and ctx" + ", and optionally after" * (name == "migrate"))
     parameters = []
     for each in declared[2:]:
         if each.kind not in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY):

@@ -233,6 +233,8 @@ class Gate(Enum):
     CLOSURES_KEEP_RANK = 10, "A failing trade keeps its rank in the queue if its retry falls on a closed day."
     FORMER_KEYS = 10, "The ledger remembers the latest keys that a party's accounts have removed."
 
+    PAGED_MIGRATIONS = 10, "An application's migration can continue over blocks, and its failure fails its proposal."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

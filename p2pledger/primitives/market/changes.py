@@ -391,9 +391,9 @@ class ForceVotes(Change):
 
 @dataclass(frozen=True, slots=True)
 class UpgradeApplication(Change):
-    """Switches the network's application to the class ``name`` in the file with the SHA-256 ``digest``.
+    """Switches the network's application to the class ``name`` in the code with the SHA-256 ``digest``.
 
-    A node that has not installed that file stops when the upgrade takes effect.
+    A node that has not installed that code waits for it when the upgrade takes effect.
     """
 
     code = 25
@@ -401,6 +401,19 @@ class UpgradeApplication(Change):
     rules_version = 9
     name: _Name
     digest: Digest
+
+
+@dataclass(frozen=True, slots=True)
+class SetPython(Change):
+    """Names the minor versions of Python, such as ``3.14``, in which validators may run the network's application.
+
+    One of them must be in force already. While there are two, the nodes move from one to the other.
+    """
+
+    code = 26
+    asks = (Question.RULES,)
+    rules_version = 10
+    versions: Annotated[tuple[Annotated[str, within(4, 4)], ...], within(1, 2)]
 
 
 _CHANGE_TYPES: Final[tuple[type[Change], ...]] = (
@@ -429,6 +442,7 @@ _CHANGE_TYPES: Final[tuple[type[Change], ...]] = (
     UnlinkLedger,
     ForceVotes,
     UpgradeApplication,
+    SetPython,
 )
 CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _CHANGE_TYPES}
 """The kinds of change, by code."""

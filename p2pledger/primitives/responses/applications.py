@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from p2pledger.primitives.deferred import dataclass
 
 
@@ -26,7 +28,7 @@ class MethodLine:
 
 @dataclass(frozen=True, slots=True)
 class VersionLine:
-    """A version of the application: its class, the SHA-256 of its file, and the first block that it has executed."""
+    """A version of the application: its class, the SHA-256 of its code, and the first block that it has executed."""
 
     version: int
     name: str
@@ -48,6 +50,48 @@ class ApplicationInfo:
     methods: tuple[MethodLine, ...]
     last_event: int
     replacement: bytes
+
+
+class UpgradePhase(StrEnum):
+    """The phases of an upgrade (``market/features/applications/upgrades.py``)."""
+
+    NONE = "none"
+    WAITING = "waiting"
+    MIGRATING = "migrating"
+    UNDOING = "undoing"
+    FINISHING = "finishing"
+    UPGRADED = "upgraded"
+    FAILED = "failed"
+
+    @property
+    def is_running(self) -> bool:
+        return self not in (UpgradePhase.NONE, UpgradePhase.UPGRADED, UpgradePhase.FAILED)
+
+
+@dataclass(frozen=True, slots=True)
+class PythonLine:
+    """The minor versions of Python in which validators may execute the blocks from ``height`` on."""
+
+    height: int
+    versions: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationStatus:
+    """The newest upgrade, and what the application needs of a node.
+
+    ``digest`` is the upgrade's hash, ``rounds`` counts the rounds of its migration, and ``reason`` says why that has
+    failed. Before rules version 10 an upgrade shows only while it waits. The last of ``pythons`` is in force.
+    ``modules`` are the paths in the package in force, and ``libraries`` its requirements.
+    """
+
+    phase: UpgradePhase
+    digest: bytes
+    rounds: int
+    reason: str
+    pythons: tuple[PythonLine, ...]
+    modules: tuple[str, ...]
+    libraries: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

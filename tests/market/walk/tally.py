@@ -21,6 +21,7 @@ BEYOND = {
     Reason.ALLOWANCE_EXCEEDED: "a program sees it as a revert, so receipts have it as their rule",
     Reason.TOO_MANY_REFUSALS: "it takes over a thousand refusals of one party",
     **dict.fromkeys((Reason.NO_APPLICATION, *TRIAL_REASONS), "the walk has no application, and makes no call"),
+    Reason.APPLICATION_MIGRATING: "the walk has no application",
     Reason.BLOCK_FULL: "work is not counted on the stages, so only a busy order book gives it",
 }
 """Reasons of receipts that no walk can meet, and why."""

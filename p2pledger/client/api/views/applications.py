@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.applications import ApplicationInfo, CallValue, EventPage, QueryValue
+from p2pledger.primitives.responses.applications import (
+    ApplicationInfo,
+    ApplicationStatus,
+    CallValue,
+    EventPage,
+    QueryValue,
+)
 from p2pledger.primitives.schema.field_types import Digest
 
 
@@ -12,6 +18,10 @@ class ApplicationViews(Views):
     async def application(self) -> Viewed[ApplicationInfo]:
         """Return the application's versions and methods. Raises RequestFailed ``no_application``."""
         return await self.view(ApplicationInfo, "application")
+
+    async def application_status(self) -> Viewed[ApplicationStatus]:
+        """Return the application's newest upgrade, its versions of Python, its modules and its libraries."""
+        return await self.view(ApplicationStatus, "application_status")
 
     @checks_arguments
     async def application_query(self, method: str, arguments: bytes = b"") -> Viewed[QueryValue]:

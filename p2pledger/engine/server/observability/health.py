@@ -150,6 +150,8 @@ class Monitor:
                 reported.version,
                 reported.rules,
                 peer.reports.clock_offset_ms(each),
+                told.python,
+                tuple(digest.hex() for digest in told.applications),
             )
             for key, each in peer.nodes.items()
             if (reported := each.release) is not None
@@ -187,6 +189,9 @@ class Monitor:
             self._refused_s = float("-inf")
         if trio.current_time() - self._refused_s < _REFUSAL_TTL_S:
             return "waiting", "the validators do not admit this node until it is voted in"
+        obstacle, is_near = node.obstacles.current, network_height - height <= _SLACK_BLOCKS
+        if obstacle and (is_near or obstacle.code == "application_missing"):  # Other ones pass while it catches up.
+            return "waiting", f"it cannot execute the next block: {obstacle.what}. {obstacle.hint}"
         if heard and network_height - height > (_SLACK_BLOCKS if self._has_caught_up else 0):
             return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"
         is_alone = has_seat and len(node.validators) == 1

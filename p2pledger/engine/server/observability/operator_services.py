@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine.directory.applications import list_installed
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
 from p2pledger.engine.network.admission import Admission
@@ -97,9 +98,9 @@ class OperatorServices:
             "attendance": self._answer_attendance,
             RULES_FILE_QUERY: self._answer_rules_file,
         }
-        peer.configure(
-            OperatorSettings(config.read_only, config.mempool_bytes, self._contact_exchange.is_introduced, queries)
-        )
+        is_introduced = self._contact_exchange.is_introduced
+        installed = partial(list_installed, config.directory) if peer.genesis.application else tuple
+        peer.configure(OperatorSettings(config.read_only, config.mempool_bytes, is_introduced, queries, installed))
 
     def _attendance(self) -> list[Attendance]:
         return attendance_of(

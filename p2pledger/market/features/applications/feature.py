@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.market.conditions.applications import ApplicationRow
+from p2pledger.market.conditions.applications import ApplicationRow, PythonRow, UpgradeRow
 from p2pledger.market.feature import Feature, MovementCauses, NotApplicable, View
-from p2pledger.market.features.applications import lifecycle, views
+from p2pledger.market.features.applications import upgrades, views
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
     ApplicationPayment,
     ApplicationVersion,
     CallResultRow,
+    HeldWakeUp,
     KeyedResultRow,
     LastEvent,
+    SavedValue,
     ScheduledCall,
     StoreRow,
 )
@@ -39,11 +41,16 @@ APPLICATIONS: Final = Feature(
         LastEvent,
         CallResultRow,
         KeyedResultRow,
+        UpgradeRow,
+        PythonRow,
+        SavedValue,
+        HeldWakeUp,
     ),
     rules={CallApplication: CallApplicationRule()},
-    scheduled_tasks={DueKind.WAKE_APPLICATION: lifecycle.wake, DueKind.UPGRADE_APPLICATION: lifecycle.upgrade},
+    scheduled_tasks={DueKind.WAKE_APPLICATION: upgrades.wake_or_hold, DueKind.UPGRADE_APPLICATION: upgrades.upgrade},
     views=(
         View("application", views.application, (), Visibility.PUBLIC),
+        View("application_status", views.application_status, (), Visibility.PUBLIC),
         View(views.QUERY_VIEW, views.application_query, _QUERY, Visibility.ALL),
         View("application_result", views.application_result, _RESULT, Visibility.NAMED),
         View("application_events", views.application_events, (Number("after_number"),), Visibility.ALL),

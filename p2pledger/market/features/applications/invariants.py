@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from traceback import format_exception
 
 from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.market.conditions.applications import is_migrating, upgrade_phase
 from p2pledger.market.features.applications.context import Meter, create_context, last_event
-from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
+from p2pledger.market.features.applications.rows import ApplicationEvent, HeldWakeUp, SavedValue, ScheduledCall
 from p2pledger.market.features.applications.running import code_in_force
 from p2pledger.market.holdings.due import Due, Parked, Postponed
 from p2pledger.market.rule import BlockContext
@@ -17,7 +18,7 @@ from p2pledger.primitives.market.applications import KEPT_EVENTS
 
 
 def check_application(state: Readable) -> Iterator[str]:
-    """Check that the ledger has exactly the newest events, and that each wake-up has a task."""
+    """Check that the ledger has exactly the newest events, that each wake-up has a task, and that upgrades tidy up."""
     books = Books(state)
     newest = last_event(books)
     numbers = [int.from_bytes(key[1:9]) for key, _ in books.rows(ApplicationEvent)]
@@ -26,12 +27,18 @@ def check_application(state: Readable) -> Iterator[str]:
     if waiting := {key[1:33] for key, _ in books.rows(ScheduledCall)}:
         waiting -= {key[9:41] for key, _ in books.rows(Due)}
         waiting -= {key[10:42] for kind in (Parked, Postponed) for key, _ in books.rows(kind)}
+        waiting -= {row.reference for _, row in books.rows(HeldWakeUp)}
         yield from (f"wake-up {each.hex()} has no task" for each in sorted(waiting))
+    for kind in () if upgrade_phase(books).is_running else (SavedValue, HeldWakeUp):
+        if books.has_rows(kind, kind.prefix()):
+            yield f"an upgrade has left rows of {kind.__name__}"
 
 
 def broken_invariants(state: Readable, block: BlockContext) -> Iterator[str]:
     """Run the application's ``@invariant`` methods on a state, and describe each one that fails."""
     books = Books(state)
+    if is_migrating(books):
+        return
     code = code_in_force(books, block)
     for name, method in code.methods.items():
         if method.line.kind == "invariant":

@@ -1,6 +1,6 @@
-"""The runs that no client causes: ``setup`` in the genesis, wake-ups, and ``migrate`` in an upgrade.
+"""The runs that no client causes: ``setup`` in the genesis, and wake-ups. ``upgrades.py`` has ``migrate``.
 
-A wake-up or a migration that fails is undone and leaves an event. It is never parked, since only a new version of the
+A wake-up that fails is undone and leaves an event. It is never parked, since only a new version of the
 application could make it succeed.
 """
 
@@ -11,7 +11,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Account
-from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow, require_application
+from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
 from p2pledger.market.features.applications.context import Meter, add_event
 from p2pledger.market.features.applications.rows import ApplicationVersion, ScheduledCall
 from p2pledger.market.features.applications.running import (
@@ -24,7 +24,6 @@ from p2pledger.market.features.applications.running import (
 )
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.applications.code import find_code
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration
@@ -41,7 +40,7 @@ def found_application(books: Books, genesis: Genesis) -> None:
     assert entry is not None
     block = BlockContext(0, genesis.time_ms, Chainspec.of(genesis), genesis.rules)
     books.put_account(APPLICATION_ACCOUNT, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
-    _put_version(books, block, 1, entry.name, entry.digest)
+    put_version(books, block, 1, entry.name, entry.digest)
     code = code_in_force(books, block)
     if setup := code.methods.get("setup"):
         try:
@@ -61,38 +60,20 @@ def wake(books: Books, block: BlockContext, reference: bytes) -> int:
         run(books, block, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
     except Refused as refusal:
         books.roll_back_in_place(mark)
-        add_event(books, block, "wake_up_failed", encode_value({"method": row.method, "reason": _reason_of(refusal)}))
-    return _cost_of(meter)
+        add_event(books, block, "wake_up_failed", encode_value({"method": row.method, "reason": reason_of(refusal)}))
+    return cost_of(meter)
 
 
-def upgrade(books: Books, block: BlockContext, reference: bytes) -> int:
-    """Switch to the version that a vote has accepted, unless its ``migrate`` fails. Return the cost."""
-    old = require_application(books)
-    code = find_code(block.spec.network_id, old.next_digest, old.next_name)
-    meter, mark, digest = Meter(HOOK_STEPS), books.savepoint(), old.next_digest.hex()
-    try:
-        if migrate := code.methods.get("migrate"):
-            run(books, block, code, migrate, {}, meter)
-    except Refused as refusal:
-        books.roll_back_in_place(mark)
-        books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(old.version, old.name, old.digest))
-        add_event(books, block, "upgrade_failed", encode_value({"hash": digest, "reason": _reason_of(refusal)}))
-    else:
-        _put_version(books, block, old.version + 1, old.next_name, old.next_digest)
-        add_event(books, block, "upgraded", encode_value({"hash": digest, "version": old.version + 1}))
-    return _cost_of(meter)
-
-
-def _put_version(books: Books, block: BlockContext, version: int, name: str, digest: bytes) -> None:
+def put_version(books: Books, block: BlockContext, version: int, name: str, digest: bytes) -> None:
     books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(version, name, digest))
     row = ApplicationVersion(name, digest, block.height)
     books.put(ApplicationVersion, ApplicationVersion.key(version.to_bytes(4)), row)
 
 
-def _reason_of(refusal: Refused) -> str:
+def reason_of(refusal: Refused) -> str:
     return refusal.rule or refusal.reason.title
 
 
-def _cost_of(meter: Meter) -> int:
+def cost_of(meter: Meter) -> int:
     """Return a run's cost. The steps after an exceeded limit do not count."""
     return 1 + (meter.limit - max(meter.left, 0)) // _STEPS_PER_TASK

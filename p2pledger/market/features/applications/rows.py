@@ -88,6 +88,26 @@ class KeyedResultRow(PartRow):
     value: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class SavedValue(PartRow):
+    """The row of the store that an unfinished migration has replaced, under the same key. Empty if there was none."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 46
+
+    row: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class HeldWakeUp(PartRow):
+    """A wake-up that fell due during a migration, keyed by its place in the order, in 8 bytes."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 47
+
+    reference: bytes
+
+
 class ApplicationPayment(NamedTuple):
     """The purpose of a movement to or from the application's account."""
 

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Fault
-from p2pledger.market.conditions.applications import require_application
+from p2pledger.market.conditions.applications import is_migrating, require_application
 from p2pledger.market.features.applications.context import Meter, create_context, encode_within, unaccepted_payments
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import ApplicationCode, find_code
@@ -45,9 +45,14 @@ class MethodFailed(Refused):
         self.summary, self.message, self.traceback = summary, message, traceback
 
 
-def code_in_force(books: Books, block: BlockContext) -> ApplicationCode:
-    """Return the code that the state names. Refuses with ``no_application``, or raises NodeStopped if it is missing."""
+def code_in_force(books: Books, block: BlockContext, *, runs_method: bool = True) -> ApplicationCode:
+    """Return the code that the state names. Refuses with ``no_application``, or raises NodeStopped if it is missing.
+
+    With ``runs_method`` it also refuses with ``application_migrating``.
+    """
     row = require_application(books)
+    if row.next_name and runs_method and is_migrating(books):
+        raise Refused(Reason.APPLICATION_MIGRATING)
     return find_code(block.spec.network_id, row.digest, row.name)
 
 

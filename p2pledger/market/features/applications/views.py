@@ -9,7 +9,14 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
+from p2pledger.market.conditions.applications import (
+    APPLICATION_KEY,
+    UPGRADE_KEY,
+    ApplicationRow,
+    UpgradeRow,
+    python_history,
+    require_application,
+)
 from p2pledger.market.features.applications.context import Meter, last_event
 from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
@@ -25,16 +32,19 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.code import ApplicationCode
+from p2pledger.primitives.applications.packages import Package, is_package
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_QUERY_RESULT_BYTES, MAX_VALUE_BYTES
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.responses.applications import (
     ApplicationInfo,
+    ApplicationStatus,
     CallValue,
     EventLine,
     EventPage,
     QueryValue,
+    UpgradePhase,
     VersionLine,
 )
 
@@ -57,13 +67,26 @@ def application(read: Reading, fields: Fields) -> ApplicationInfo:
     return ApplicationInfo(entry.callers, APPLICATION_ACCOUNT, tuple(versions), tuple(methods), newest, replacement)
 
 
+def application_status(read: Reading, fields: Fields) -> ApplicationStatus:
+    """The application's newest upgrade, its versions of Python, its modules and its libraries."""
+    code, entry = _require_code(read), read.block.spec.application
+    assert entry is not None
+    accepted = require_application(read.books).next_digest
+    unrecorded = UpgradeRow(accepted, phase=UpgradePhase.WAITING if accepted else UpgradePhase.NONE)
+    row = read.books.row(UpgradeRow, UPGRADE_KEY) or unrecorded
+    modules = tuple(Package.decode(code.source).files) if is_package(code.source) else ()
+    pythons = python_history(read.books, entry.python)
+    return ApplicationStatus(row.phase, row.digest, row.rounds, row.reason, pythons, modules, code.requirements)
+
+
 def application_query(read: Reading, fields: Fields) -> QueryValue:
     """The value of one of the application's queries."""
     name, data = fields.text("method", most=64), fields.binary("arguments", most=MAX_VALUE_BYTES)
     _require_full_access(read)
-    code = _require_code(read)
+    _require_code(read)
     block = read.block.height, read.block.time_ms
     try:
+        code = code_in_force(read.books, read.block)
         method, arguments = bind_call(code, "query", name, data)
         value = run(read.books, read.block, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
     except MethodFailed as failure:
@@ -112,7 +135,7 @@ def _require_application(read: Reading) -> None:
 def _require_code(read: Reading) -> ApplicationCode:
     _require_application(read)
     try:
-        return code_in_force(read.books, read.block)
+        return code_in_force(read.books, read.block, runs_method=False)
     except NodeStopped as missing:
         raise NoView(missing.code, missing.what) from None
 

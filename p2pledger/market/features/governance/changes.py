@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.rules_in_force import RulesRow
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.amendments import apply_guarded
-from p2pledger.market.conditions.applications import schedule_upgrade
+from p2pledger.market.conditions.applications import schedule_upgrade, set_python
 from p2pledger.market.conditions.lookalikes import require_unlike_founders
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, party_named, powers_need_votes
@@ -159,7 +159,12 @@ def make_changes(
             case to.ActivateRules():
                 effective = max(effective, _activate_rules(books, block, change))
             case to.UpgradeApplication():
+                # Its migration may fail, and the proposal with it, when other changes could not be undone.
+                _require(len(changes) == 1 or not block.has(Gate.PAGED_MIGRATIONS), "an upgrade takes no other change")
                 schedule_upgrade(books, block, change)
+                effective = max(effective, block.height + 1)
+            case to.SetPython():
+                set_python(books, block, change)
                 effective = max(effective, block.height + 1)
             case _:
                 _amend(books, change, lambda terms: _make(books, block, terms, is_trial))

@@ -18,6 +18,7 @@ from typing import Final
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Table
+from p2pledger.market.conditions.applications import record_upgrade_proposal
 from p2pledger.market.conditions.membership import MemberRow
 from p2pledger.market.features.governance.changes import decoded, make_changes, questions_of
 from p2pledger.market.features.governance.count import verdict_of
@@ -217,4 +218,6 @@ def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
         line = replace(row.line, status=ProposalStatus.FAILED, why=why)
     else:
         line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=block.height, effective_height=effective)
+        if any(isinstance(change, to.UpgradeApplication) for change in changes):
+            record_upgrade_proposal(books, line.number)
     put_proposal(books, replace(row, line=line))

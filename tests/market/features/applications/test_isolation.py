@@ -14,12 +14,13 @@ import pytest
 
 import p2pledger
 from p2pledger.application import Account, Nondeterministic
-from p2pledger.engine.directory.applications import install_applications, read_application
+from p2pledger.engine.directory.applications import read_application
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.applications.context import Meter
 from p2pledger.market.features.applications.running import run
+from p2pledger.market.serving.environment import explain_other_result, find_obstacle
 from p2pledger.primitives.market.applications import CallApplication
-from p2pledger.validation import Sandbox
+from p2pledger.validation import Chain, Sandbox
 from tests.cli.conftest import p2pledger_process as p2pledger_process
 from tests.cluster.institutions.conftest import market as market
 from tests.market.features.applications.files import CACHED, write
@@ -318,11 +319,14 @@ def test_a_method_cannot_hide_an_error_of_the_machine(tmp_path, use, error):
         run(Books(FailingState()), place, code, code.methods["use"], {}, Meter(100), sender=bytes(32))
 
 
-def test_a_node_needs_the_python_version_of_the_genesis(sandbox, tmp_path):
+def test_only_the_newest_blocks_need_the_python_version_of_the_genesis(sandbox):
     genesis = replace(sandbox.genesis, application=replace(sandbox.genesis.application, python="3.99"))
     assert type(genesis).decode(genesis.encode()).application.python == "3.99"
-    with pytest.raises(p2pledger.BadConfiguration, match=r"needs Python 3\.99"):
-        install_applications(tmp_path, genesis, None)
+    state = Chain(genesis, application=Probe).state
+    assert "needs Python 3.99" in str(find_obstacle(state, genesis, is_certified=False))
+    assert find_obstacle(state, genesis, is_certified=True) is None
+    assert "ran it in Python 3.99" in str(explain_other_result(state, genesis, 1))
+    assert explain_other_result(sandbox.state, sandbox.genesis, 1) is None
 
 
 CARELESS = """

@@ -1,0 +1,50 @@
+"""Decides whether this process has the code, the Python and the libraries for a network's application.
+
+Code is always needed. Another Python or library may give other results, but a block whose child is final has certified
+roots to compare them with. So old blocks replay in any environment, and only the newest need the ledger's.
+"""
+
+from __future__ import annotations
+
+from p2pledger.engine.directory.application_libraries import LIBRARY_HINT, find_library_fault
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.market.conditions.applications import pythons_in_force, require_application
+from p2pledger.primitives.applications.code import find_code
+from p2pledger.primitives.chain.genesis import PYTHON_VERSION, Genesis
+from p2pledger.primitives.errors import NodeStopped
+
+
+def find_obstacle(state: Readable, genesis: Genesis, *, is_certified: bool) -> NodeStopped | None:
+    """Return why this process must not execute the block after a state, or None."""
+    books = Books(state)
+    row, pythons = require_application(books), pythons_in_force(books, genesis)
+    if not is_certified and PYTHON_VERSION not in pythons:
+        return NodeStopped(
+            f"this network's application needs Python {' or '.join(pythons)}, and this is {PYTHON_VERSION}",
+            why="another version can give other results",
+            hint=f"Install p2pledger in Python {pythons[-1]}",
+            code="interpreter_options",
+        )
+    for name, digest in (row.name, row.digest), (row.next_name, row.next_digest):
+        try:
+            fault = name and find_library_fault(find_code(genesis.network_id, digest, name))
+        except NodeStopped as missing:
+            hint = "Install exactly that code: p2pledger application install FILE:CLASS"
+            return NodeStopped(missing.what, why=missing.why, hint=hint, code=missing.code)
+        if fault and not is_certified:
+            return NodeStopped(fault, hint=LIBRARY_HINT, code="application_libraries")
+    return None
+
+
+def explain_other_result(state: Readable, genesis: Genesis, height: int) -> NodeStopped | None:
+    """Return the stop for a block that gives other roots here, if the validators may have had another environment."""
+    pythons = pythons_in_force(Books(state), genesis)
+    what, sync = f"block {height:,} gives another result here", "or join from a later snapshot"
+    if others := [each for each in pythons if each != PYTHON_VERSION]:
+        why = f"the validators ran it in Python {' or '.join(pythons)}, and this is {PYTHON_VERSION}"
+        hint = f"Nothing is damaged. Pass that block in Python {others[0]}, {sync}"
+        return NodeStopped(what, why=why, hint=hint, code="interpreter_options")
+    if obstacle := find_obstacle(state, genesis, is_certified=False):
+        hint = f"Nothing is damaged. Pass that block with that library, {sync}"
+        return NodeStopped(what, why=obstacle.what, hint=hint, code=obstacle.code)
+    return None

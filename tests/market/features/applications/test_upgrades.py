@@ -1,0 +1,174 @@
+"""Migrations that continue over blocks, and votes on the version of Python."""
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from p2pledger import P2PLedgerError, Refused
+from p2pledger.engine.directory.applications import allow_applications, read_application
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.applications import python_history, upgrade_phase
+from p2pledger.market.features.applications import upgrades
+from p2pledger.market.features.applications.invariants import check_application
+from p2pledger.market.features.applications.rows import StoreRow
+from p2pledger.market.features.governance.rows import proposal_numbered
+from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.primitives.chain.genesis import PYTHON_VERSION
+from p2pledger.primitives.chain.idempotency import Once
+from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.market.changes import SetParameter, SetPython, UpgradeApplication
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.validation import Sandbox
+from tests.market.features.applications.files import write
+
+CASH = "CHF@BANK"
+METERS = """
+class App(Application):
+    def setup(self, ctx: Context) -> None:
+        for number in range(30):
+            ctx.store["meter", number] = number
+
+    @transaction
+    def plan(self, ctx: Context, label: str, in_ms: int) -> None:
+        ctx.wake_at(ctx.time_ms + in_ms, "ring", label=label)
+
+    @scheduled
+    def ring(self, ctx: Context, label: str) -> None:
+        ctx.emit("rang", label=label, last=ctx.store["meter", 29])
+
+    @query
+    def readings(self, ctx: Context) -> list:
+        return [row for _, row in ctx.store.scan("meter")]
+"""
+MIGRATION = """
+    def migrate(self, ctx: Context, after):
+        key = None
+        for key, reading in ctx.store.scan("meter", after=after, limit=4):
+            ctx.store[key] = {"kwh": reading}
+            ctx.store["total"] = ctx.store.get("total", 0) + reading
+            %s
+        return key
+"""
+_salts = count(1)
+
+
+@pytest.fixture
+def meters(tmp_path, monkeypatch):
+    monkeypatch.setattr(upgrades, "_PAGE_ROWS", 5)
+    return Sandbox(["alice", "bob"], {CASH: 100}, application=write(tmp_path / "a.py", METERS), check_determinism=False)
+
+
+def enact(sandbox, *changes):
+    """Propose changes and vote for them. Return the refusal of the proposal, if any."""
+    issuer, option = sandbox.account("issuer"), Option("yes", tuple(each.encode() for each in changes))
+    proposal = Propose(issuer, next(_salts).to_bytes(16), "Change", (option,))
+    for operation in proposal, CastVote(issuer, proposal.id, (1,)):
+        if (result := sandbox.execute(sandbox.build([sandbox.sign([operation], "issuer")]))).refused():
+            return result.rules[0]
+    sandbox.execute(sandbox.build())
+    return None
+
+
+def begin_upgrade(sandbox, path, line="pass"):
+    code = read_application(write(path / "b.py", METERS + MIGRATION % line))
+    allow_applications(sandbox.genesis, code)
+    assert enact(sandbox, UpgradeApplication(code.name, code.digest)) is None
+
+
+def run_to_end(sandbox):
+    phases = []
+    while (phase := upgrade_phase(Books(sandbox.state))).is_running:
+        phases.append(phase)
+        assert list(check_application(sandbox.state)) == []
+        sandbox.execute(sandbox.build())
+    assert list(check_application(sandbox.state)) == []
+    assert next_due_ms(sandbox.state) is None
+    return [*dict.fromkeys(phases), phase]
+
+
+def test_a_migration_continues_over_blocks_while_the_ledger_works(meters, tmp_path):
+    begin_upgrade(meters, tmp_path)
+    assert not meters.execute(meters.build([meters.transfer("alice", "bob", CASH, 7)])).refused()
+    with pytest.raises(Refused, match="migrating") as raised:
+        meters.query("readings")
+    assert raised.value.code == "application_migrating"
+    assert run_to_end(meters) == ["migrating", "finishing", "upgraded"]
+    assert meters.query("readings").value == [{"kwh": number} for number in range(30)]
+    assert meters.balance("bob", CASH) == 107
+
+
+def test_a_call_that_a_migration_refuses_keeps_its_idempotency_key(meters, tmp_path):
+    first = SignedTransaction.decode(meters.sign_call("plan", by="alice", label="x", in_ms=1)).transaction
+    once = Once(b"k" * 16, b"r" * 16, b"c" * 16)
+
+    def send(salt):
+        signed = replace(first, salt=bytes([salt]) * 16, once=once).sign([meters.keypair("alice")])
+        return meters.execute(meters.build([signed])).receipts()[0].reason.title
+
+    begin_upgrade(meters, tmp_path)
+    assert send(1) == "application_migrating"
+    run_to_end(meters)
+    assert send(2) == "ok"
+
+
+@pytest.mark.parametrize(("line", "last"), [("pass", {"kwh": 29}), ("assert reading < 25", 29)])
+def test_wake_ups_wait_for_the_end_of_a_migration_and_keep_their_order(meters, tmp_path, line, last):
+    step_ms = meters.genesis.parameters.block_interval_ms
+    for label, blocks in ("third", 11), ("first", 8), ("second", 8):
+        meters.call("plan", by="alice", label=label, in_ms=blocks * step_ms)
+    begin_upgrade(meters, tmp_path, line)
+    run_to_end(meters)
+    ending, *rings = meters.application_events()
+    assert ending.name.startswith("upgrade")
+    assert [each.fields for each in rings] == [{"label": label, "last": last} for label in ("first", "second", "third")]
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("assert reading < 25", "application_failed"),
+        ("assert reading", "application_failed"),
+        ("del ctx.store[key]; assert reading < 25", "application_failed"),
+        ("if reading == 20: raise Reject('too_high')", "too_high"),
+        ("if reading == 20: ctx.emit('halfway')", "only the last round may pay, emit or schedule"),
+        ("if reading == 20: return after", "a round has returned the cursor that it got"),
+        ("pass", "it has not ended within 7 rounds"),
+    ],
+)
+def test_a_failed_migration_is_undone_and_fails_its_proposal(meters, tmp_path, monkeypatch, line, reason):
+    monkeypatch.setattr(upgrades, "MAX_ROUNDS", 7)
+    before = list(Books(meters.state).rows(StoreRow))
+    begin_upgrade(meters, tmp_path, line)
+    assert run_to_end(meters)[-1] == "failed"
+    assert list(Books(meters.state).rows(StoreRow)) == before
+    assert meters.query("readings").value == list(range(30))
+    line = proposal_numbered(Books(meters.state), 1).line
+    assert (line.status, line.why, line.enacted_height) == ("failed", f"its migration has failed: {reason}", 0)
+    assert [event.name for event in meters.application_events()] == ["upgrade_failed"]
+
+
+def test_an_upgrade_takes_no_other_change_and_waits_for_the_last_one(meters, tmp_path):
+    other = UpgradeApplication("App", bytes(32))
+    assert enact(meters, other, SetParameter("due_per_block", 999)) == "an upgrade takes no other change"
+    begin_upgrade(meters, tmp_path)
+    assert enact(meters, other) == "another upgrade is about to take effect"
+
+
+def test_rules_version_9_has_no_rounds(tmp_path):
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", METERS), rules=9)
+    with pytest.raises(P2PLedgerError):
+        sandbox.upgrade_application(write(tmp_path / "b.py", METERS + MIGRATION % "pass"))
+    assert sandbox.query("readings").value == list(range(30))
+    assert enact(sandbox, SetPython((PYTHON_VERSION, "3.99"))) == "a change is malformed"
+
+
+def test_a_network_leaves_a_python_by_way_of_both(meters):
+    assert enact(meters, SetPython(("3.99",))) == f"name {PYTHON_VERSION} too, until the nodes have moved"
+    assert enact(meters, SetPython((PYTHON_VERSION,))) == "these versions are in force"
+    assert enact(meters, SetPython((PYTHON_VERSION, "four"))).startswith("versions")
+    expected = [(0, (PYTHON_VERSION,))]
+    for versions in (PYTHON_VERSION, "3.99"), ("3.99",):
+        assert enact(meters, SetPython(versions[::-1])) is None
+        expected.append((meters.height + 1, versions))
+    assert [(each.height, each.versions) for each in python_history(Books(meters.state), PYTHON_VERSION)] == expected
