@@ -11,6 +11,7 @@ from p2pledger.engine.directory.application_sources import PROVIDED_MODULES
 from p2pledger.primitives.applications.code import ApplicationCode
 from p2pledger.primitives.applications.packages import Package, imported_names, is_package, module_name_of
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.text.parsers import parse_json
 
 if TYPE_CHECKING:
     from importlib.metadata import Distribution
@@ -66,7 +67,8 @@ def _unfixed_import(code: ApplicationCode, module: str, why: str, hint: str) -> 
 
 def _is_editable(library: Distribution) -> bool:
     """Return whether a library runs from its source folder (PEP 610)."""
-    return bool(json.loads(library.read_text("direct_url.json") or "{}").get("dir_info", {}).get("editable"))
+    origins = [parse_json(each.read_binary()) for each in library.files or () if each.name == "direct_url.json"]
+    return any(origin.get("dir_info", {}).get("editable") for origin in origins)
 
 
 def _stated_versions(code: ApplicationCode) -> dict[str, list[str]]:

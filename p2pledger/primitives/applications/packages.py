@@ -32,7 +32,7 @@ _NEVER_TRUE: Final = frozenset({"TYPE_CHECKING", "typing.TYPE_CHECKING", "__name
 
 @dataclass(frozen=True, slots=True)
 class Package:
-    """An application's modules by path, such as ``carbon/models.py``. The module ``entry`` has the class."""
+    """An application's modules by path, with slashes. The module ``entry`` has the class."""
 
     entry: str
     files: Mapping[str, bytes]

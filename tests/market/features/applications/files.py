@@ -29,14 +29,13 @@ class App(Application):
 FERRY = """
 from typing import TYPE_CHECKING
 
-import ferry.fares.peak
+{own_imports}
 from p2pledger.application import Application, Context, query, transaction
-from rounding import checked
 
 from . import rates
 
 if TYPE_CHECKING:
-    from ferry import website
+    from . import website
 
 class Ferry(Application):
     @transaction
@@ -56,7 +55,7 @@ def write_package(folder, per_car):
     """Write a package with every kind of import. A call of ``board`` returns ``cars * per_car + 1``."""
     files = {
         "ferry/__init__.py": "from ferry.desk import Ferry\n",
-        "ferry/desk.py": FERRY,
+        "ferry/desk.py": FERRY.format(own_imports="import ferry.fares.peak\nfrom rounding import checked"),
         "ferry/rates.py": f"PER_CAR = {per_car}\n",
         "ferry/late.py": "SURCHARGE = 1\n",
         "ferry/fares/peak.py": "EXTRA = 0\n",
