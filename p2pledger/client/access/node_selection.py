@@ -40,7 +40,9 @@ async def health_of(own_node: Queries) -> Health:
     reported["unheard"] = tuple(reported["unheard"])
     for name, kind in ("connected", PeerHealth), ("latencies", StageLatency), ("performance", PeerPerformance):
         known = {item.name for item in fields(kind)}
-        reported[name] = tuple(kind(**{key: line[key] for key in known & line.keys()}) for line in reported.get(name, ()))
+        reported[name] = tuple(
+            kind(**{key: line[key] for key in known & line.keys()}) for line in reported.get(name, ())
+        )
     return Health(**{item.name: reported[item.name] for item in fields(Health) if item.name in reported})
 
 

@@ -150,8 +150,8 @@ class Monitor:
                 reported.version,
                 reported.rules,
                 peer.reports.clock_offset_ms(each),
-                told.python,
-                tuple(digest.hex() for digest in told.applications),
+                reported.python,
+                tuple(digest.hex() for digest in reported.applications),
             )
             for key, each in peer.nodes.items()
             if (reported := each.release) is not None
