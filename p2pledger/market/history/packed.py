@@ -43,6 +43,7 @@ The index stores a position as the height times this constant, plus that number.
 """
 PLACE_BYTES: Final = 16
 """The size in bytes of a search entry: 8 of an identifier or search key, and 8 of its position."""
+_ITEM_BYTES: Final = 128
 _MOVEMENT: Final = 0
 _SOURCE: Final = 4
 _T = TypeVar("_T")
@@ -66,9 +67,9 @@ class Packed:
         return [key[1:] for key, _, _ in core.read_records(self.parts.get(POSTINGS, b""))]
 
     def items(self) -> int:
-        """Return an estimate of the memory used: one item per record, per mark and per 128 bytes of events."""
-        records = sum(map(core.count_records, self.parts.values()))
-        return records + len(self.places) // PLACE_BYTES + len(self.journal) // 128
+        """Estimate the memory used: an item per record and per mark. Long rows and events count by size."""
+        records = sum(max(core.count_records(part), len(part) // _ITEM_BYTES) for part in self.parts.values())
+        return records + len(self.places) // PLACE_BYTES + len(self.journal) // _ITEM_BYTES
 
     def pieces(self) -> bytes:
         """Return the block's event journal, cut into packed records of at most ``PIECE_BYTES`` each."""

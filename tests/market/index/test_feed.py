@@ -9,12 +9,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from p2pledger import core
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.feed import feed_files, index_feed
 from p2pledger.engine.server.feed.feed_files import FeedReader, FeedWriter
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.application import MARKET
+from p2pledger.market.history.packed import Packed
 from p2pledger.market.index import follower
 from p2pledger.market.index.newest_state import NewestState
 from tests.market.index.fed_walk import FedNode, compare, walked
@@ -174,3 +176,12 @@ def test_rights_are_read_from_the_newest_rows_and_never_from_an_empty_index(node
     for read in (newest, lambda: held.scan(Table.CLAIMS, limit=1)):
         with pytest.raises(StorageFailed, match="being rebuilt"):
             read()
+
+
+def test_long_rows_fill_a_write_of_the_index_by_their_size():
+    def items(row_bytes):
+        records = b"".join(core.pack_record(bytes([number]), 1, bytes(row_bytes)) for number in range(100))
+        return Packed(1, {Table.PROGRAMS: records}).items()
+
+    assert items(40) == 100
+    assert items(32_000) >= 100 * 32_000 // 128
