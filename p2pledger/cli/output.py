@@ -38,6 +38,7 @@ Column: TypeAlias = tuple[str, Callable[[Line], object]]
 """A title, and the function that gives the cell of a line. The title begins with ``+`` if only CSV has the column, or
 with ``-`` if only the table has it, and then with ``>`` for numbers. A table leaves a title in parentheses blank."""
 _NUMBER = re.compile(r"[+-]?[0-9][0-9,]*(\.[0-9]+)?")
+_CONTROLS = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 _csv_stream: ContextVar[TextIO | None] = ContextVar("csv_stream", default=None)
 
 
@@ -86,8 +87,8 @@ def _escaped(error: UnicodeError) -> tuple[str, int]:
 
 
 def echo(sentence: str = "") -> None:
-    """Print a message for people on stderr."""
-    print(sentence, file=sys.stderr, flush=True)
+    """Print a message for people on stderr. It may have several lines, but no other control characters."""
+    print("\n".join(map(in_one_line, sentence.split("\n"))), file=sys.stderr, flush=True)
 
 
 def missing_text(line: ShortLine, asset_label: str = "") -> str:
@@ -116,7 +117,7 @@ def print_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str
         echo(f"  who:   {each}")
         rule = re.sub(r"^leg \d+$", "", rule)  # the number of a leg says nothing beside that
     if rule:
-        echo(f"  rule:  {rule}")
+        echo(f"  rule:  {in_one_line(rule)}")
     if code in (Reason.PROGRAM_REVERTED, Reason.OUT_OF_GAS, Reason.PROGRAM_FAULT, Reason.PROGRAM_LIMIT):
         return  # The program's source explains it, and the reference does not.
     page = f"operations {operation}" if operation.replace("-", "_") in OPERATIONS_BY_NAME else "operations"
@@ -131,7 +132,8 @@ def print_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str
 
 def emit(schema: str, values: dict[str, Any]) -> None:
     """Print one JSON object on one line of stdout."""
-    print(json.dumps({"schema": schema, **values, **stale_field()}, ensure_ascii=False), flush=True)
+    line = json.dumps({"schema": schema, **values, **stale_field()}, ensure_ascii=False)
+    print(_CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", line), flush=True)
 
 
 def emit_error(code: str, what: str, where: str = "", why: str = "", hint: str = "", **more: object) -> None:
@@ -167,8 +169,7 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequen
 
 def in_one_line(text: str) -> str:
     """Escape line breaks and control characters, because names are untrusted."""
-    unseen = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]"
-    return text if text.isprintable() else re.sub(unseen, lambda found: repr(found[0])[1:-1], text)
+    return text if text.isprintable() else _CONTROLS.sub(lambda found: repr(found[0])[1:-1], text)
 
 
 def text_width(text: str) -> int:

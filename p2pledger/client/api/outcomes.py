@@ -20,7 +20,7 @@ from p2pledger.primitives.reasons import (
     reason_message,
 )
 from p2pledger.primitives.schema.schemas import Operation
-from p2pledger.primitives.text.display import html_table
+from p2pledger.primitives.text.display import escape_invisible, html_table
 
 _RECEIPT: Final = Struct(">HH")
 """A reason code, and the index of the refused operation."""
@@ -45,7 +45,7 @@ class Refused(P2PLedgerError):
         super().__init__(
             reason_message(outcome.code).rstrip("."),
             where="" if outcome.operation == WHOLE_TRANSACTION else f"operation {outcome.operation + 1}",
-            why=outcome.rule,
+            why=escape_invisible(outcome.rule),  # Other users' text may be part of it.
             hint=hint,
             code=f"reason_{outcome.code}" if reason is None else reason.title,
         )

@@ -191,7 +191,7 @@ class AbiCoder:
 
     def describe_failure(self, output: bytes, stated: str) -> str:
         """Describe a failure by its output. ``stated`` is the ledger's short description."""
-        error = self.decode_error(output)
+        error, stated = self.decode_error(output), escape_invisible(stated)
         if output[:4] == _ERROR_ABI.selector:
             text = error and error.fields.get("reason")
             return escape_invisible(text) if text and isinstance(text, str) else stated
