@@ -35,6 +35,7 @@ from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.engine.server.feed.feed_files import FeedReader
+from p2pledger.engine.server.hosting.children import claim_stdout
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
@@ -46,6 +47,7 @@ from p2pledger.market.index.pruning import prune_step, waiting_for
 from p2pledger.market.index.reader import INDEX_FILE
 from p2pledger.market.index.service import Service
 from p2pledger.market.index.store import Index, set_index_aside
+from p2pledger.primitives.applications.printing import drop_failed_output
 from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
 _POLL_INTERVAL_S: Final = 0.5
@@ -69,7 +71,9 @@ _MAX_NOTED: Final = 64
 
 
 def _report(**values: object) -> None:
-    print(json.dumps(values), flush=True)
+    pipe = claim_stdout()
+    pipe.write(f"{json.dumps(values)}\n".encode())
+    pipe.flush()
 
 
 class _Pace:
@@ -226,6 +230,8 @@ async def _run(directory: Path, node_port: int, feed: FeedReader | None, priorit
 
 def main() -> int:
     """Run the index until the node ends, and return the exit code."""
+    claim_stdout()  # An application that the index executes may write there.
+    drop_failed_output()
     priority = Priority()
     directory = Path(sys.argv[1])
     feed = FeedReader(directory, int(sys.argv[3])) if sys.argv[3:] else None

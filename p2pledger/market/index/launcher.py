@@ -20,6 +20,7 @@ _BACKOFF_S: Final = Backoff(0.5, 60.0)
 """The pauses before a restart. They grow until a process has run for longer than their limit."""
 _TIMEOUT_S: Final = 2.0
 """How long to wait for the index process to exit."""
+_REPORTS: Final = frozenset({"hurry", "port", "error", "note"})
 
 
 Log = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
@@ -91,9 +92,11 @@ def _fed_height(blocks: BlockSignal | None) -> str:
 
 
 def _object_in(line: bytes) -> dict[str, Any]:
-    """Parse a line of the process's output as a JSON object. Any other line becomes a note."""
+    """Parse a line of the process's output as a JSON object. Any line that is no report becomes a note."""
     try:
         stated = parse_json(line)
     except ValueError:
         stated = None
-    return stated if isinstance(stated, dict) else {"note": line.decode("utf-8", "replace")}
+    if isinstance(stated, dict) and not _REPORTS.isdisjoint(stated):
+        return stated
+    return {"note": line.decode("utf-8", "replace")}

@@ -12,8 +12,9 @@ import sys
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
+from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 from p2pledger.engine.forking import release_after_fork
 
@@ -80,6 +81,15 @@ async def end_child(process: trio.Process, grace_s: float = 0) -> None:
         await process.wait()
         if process.stdout is not None:
             await process.stdout.aclose()
+
+
+@cache
+def claim_stdout() -> BinaryIO:
+    """In a child: return the pipe to its parent. Whatever else the process writes to stdout is then discarded."""
+    pipe = os.fdopen(os.dup(1), "wb")
+    with Path(os.devnull).open("wb") as nowhere:
+        os.dup2(nowhere.fileno(), 1)
+    return pipe
 
 
 def end_with_parent() -> None:

@@ -26,6 +26,7 @@ from p2pledger.engine.directory.config import ServerConfig, load_config, write_c
 from p2pledger.engine.server.hosting.control_pipe import Reporter, run_controlled_node
 from p2pledger.engine.server.hosting.open_files import raise_open_file_limit
 from p2pledger.engine.server.hosting.runner import STOP_SIGNALS, receive_signals
+from p2pledger.primitives.applications.printing import drop_failed_output
 from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
 GIL_SWITCH_INTERVAL_S: Final = 0.001
@@ -35,8 +36,9 @@ _WARM_UP_S: Final = 1.0
 
 
 def prepare_process() -> None:
-    """Tune a process that runs only one node: its signals, open-file limit, allocator and GIL switch interval."""
+    """Tune a process that runs only one node: its signals, output, file limit, allocator and GIL switch interval."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
+    drop_failed_output()
     raise_open_file_limit()
     # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of
     # rows that another had imported or written.
