@@ -39,6 +39,11 @@ class Chainspec:
         restarted = genesis if genesis.restarts else None
         return cls(*constants, faults, genesis.profile, restarted, *founding, genesis.application)
 
+    @property
+    def anyone_may_call(self) -> bool:
+        """Whether the network has an application that any key may call."""
+        return self.application is not None and self.application.is_open
+
     def epoch_of(self, height: int) -> int:
         """Return the Simplex epoch of a height. With L blocks per epoch, epoch e has the heights eL + 1 to (e + 1)L."""
         return max(0, height - 1) // self.parameters.epoch_blocks

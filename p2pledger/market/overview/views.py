@@ -34,7 +34,7 @@ from p2pledger.market.overview import (
 from p2pledger.market.reading import budget
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
-from p2pledger.market.reading.guests import GUEST_VIEWS, INVITED_VIEWS
+from p2pledger.market.reading.guests import CALLER_VIEWS, GUEST_VIEWS, INVITED_VIEWS
 from p2pledger.market.reading.readers import Reader, Visibility
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.codec import Fields, Value
@@ -144,11 +144,17 @@ def view(
     return data
 
 
+def _is_for_guest(read: Reading, name: str) -> bool:
+    if name in CALLER_VIEWS and read.block.spec.anyone_may_call:
+        return True
+    if read.scope.is_invited:
+        return name in INVITED_VIEWS
+    return AUDIENCES[name] in (Visibility.OWN, Visibility.NAMED) or name in GUEST_VIEWS
+
+
 def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     """Return the response of a view, within the row budget. Every view of a node or an HTTP server runs here."""
-    if read.scope.is_guest and AUDIENCES[name] not in (Visibility.OWN, Visibility.NAMED) and name not in GUEST_VIEWS:
-        raise read.scope.refusal(f"the view {name}")
-    if read.scope.is_invited and name not in INVITED_VIEWS:
+    if read.scope.is_guest and not _is_for_guest(read, name):
         raise read.scope.refusal(f"the view {name}")
     count, respond = VIEWS[name]
     fields = Fields(arguments, what=f"view {name}", count=count)

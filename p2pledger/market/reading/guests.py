@@ -47,6 +47,9 @@ GUEST_IDENTIFIERS: Final = frozenset(
 )
 """The kinds of record that a guest finds by a prefix under the kind's own rule. Of others it must be a side."""
 
+CALLER_VIEWS: Final = frozenset({"application", "application_result"})
+"""The views that a call needs. Where anyone may call the application, every guest reads them."""
+
 INVITED_QUERIES: Final = frozenset({"party", "rows", "view"})
 """The market's queries. Those of the engine are as for any guest."""
 INVITED_VIEWS: Final = frozenset({"posted_draft"})

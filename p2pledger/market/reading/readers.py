@@ -66,7 +66,7 @@ from p2pledger.market.conditions.parties import (
     owned_accounts,
     party_named,
 )
-from p2pledger.market.reading.guests import GUEST_TABLES, INVITED_TABLES, may_have_guests
+from p2pledger.market.reading.guests import GUEST_TABLES, INVITED_TABLES, admits_guests, may_have_guests
 from p2pledger.market.reading.member_keys import MemberKeys
 from p2pledger.market.reading.redaction import Filtered, Redacted, Unlisted
 from p2pledger.primitives.chain.genesis import Genesis
@@ -390,6 +390,8 @@ class Reader:
         if is_local or not may_have_guests(self._books):
             return False
         if (genesis := self._genesis) is not None:
+            if genesis.application is not None and genesis.application.is_open and not admits_guests(self._books):
+                return False  # Every key connects anyway, so no session is left over from a vote for 0.
             if genesis.profile == "public" or any(
                 MemberKeys.of(genesis).members_with(self._books, self.key, self.name)
             ):

@@ -93,7 +93,8 @@ class Members:
     def guest_of(self, state: Readable, key: bytes, name: str) -> bytes:
         """Return the party for which an admitted client connects as a guest, or else its key; empty for a member."""
         books = Books(state)
-        if not may_have_guests(books) or is_reader(books, key) or any(self._keys.members_with(books, key, name)):
+        has_guests = admits_guests(books) if self._admits_any_client else may_have_guests(books)
+        if not has_guests or is_reader(books, key) or any(self._keys.members_with(books, key, name)):
             return b""
         return _named_account(books, key, name) or key
 
