@@ -25,6 +25,9 @@ class Task(Protocol):
     def reference(self) -> bytes: ...
 
 
+APPLICATION_ITEM: Final = "application"
+
+
 @dataclass(frozen=True, slots=True)
 class Fault:
     """A contained fault, for the node's log. It is not part of the state.
@@ -109,7 +112,7 @@ class Outcome:
     entry begins with the number of transactions that precede those it covers.
     """
     faults: tuple[Fault, ...] = ()
-    """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
+    """The faults that were contained, in scheduled tasks, in transactions, and then in the application."""
     calls: tuple[tuple[int, bytes], ...] = ()
     """The core's records of program calls (``programs/bulk.py``).
 

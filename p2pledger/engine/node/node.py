@@ -62,6 +62,7 @@ from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.engine.node.skipped_time import SkippedTime
 from p2pledger.engine.node.timers import earliest_ms
+from p2pledger.engine.node.fault_log import FaultLog
 from p2pledger.engine.node.trials import Trials
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
@@ -80,7 +81,6 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.queries import MAX_BLOCK_AGES
 
-_MAX_LOGGED_FAULTS: Final = 32
 _MAX_BOUNDED_WORK: Final = 50_000
 """The most work (about microseconds) of a block that may be executed in the event loop."""
 _MAX_BOUNDED_IN_PYTHON: Final = 32
@@ -148,7 +148,7 @@ class Node:
         self.transactions_final = 0
         self.final_arrivals: deque[tuple[int, int]] = deque(maxlen=MAX_BLOCK_AGES)
         """The heights of the last final blocks, and when each became final in this run of the node."""
-        self.faults_contained = 0
+        self._fault_log = FaultLog(self)
         self.is_read_only = False
         """Whether the node refuses submissions and reports no evidence, even if peers would accept its batches."""
         self.index_port: int | None = None
@@ -200,6 +200,11 @@ class Node:
     @property
     def final_height(self) -> int:
         return self.chain.root.block.height
+
+    @property
+    def faults_contained(self) -> int:
+        """The number of faults in the ledger's rules that this run of the node has met."""
+        return self._fault_log.contained
 
     @property
     def trusted_height(self) -> int:
@@ -759,11 +764,8 @@ class Node:
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
                 self.out.log("error", "due_work_refused", ("height", block.height), *named)
-            for fault in outcome.faults[:_MAX_LOGGED_FAULTS]:
-                where = (("height", block.height), ("in_block", len(outcome.faults)), ("item", fault.item))
-                details = (("reference", fault.reference.hex()), ("traceback", fault.traceback))
-                self.out.log("error", "fault_contained", *where, *details)
-            self.faults_contained += len(outcome.faults)
+            if outcome.faults:
+                self._fault_log.record(block.height, outcome.faults)
             self.out.trace_stage(Stage.EXECUTED, block.id, is_block=True)
             self._family.on_executed(entry)
 
