@@ -26,7 +26,7 @@ from p2pledger.primitives.chain.parameters import (
     SLOTS_PER_BLOCK,
     Parameters,
 )
-from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.chain.work import MIN_BLOCK_WORK, SCHEDULED_TASK_WORK
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import schema_of
@@ -129,6 +129,8 @@ def _change_refusal_reason(name: str, value: int, block: BlockContext) -> str:
         return f"{name} means nothing under {engine}"
     if name == "party_access" and block.spec.profile == "public":
         return "party_access means nothing on a public network"
+    if name == "party_access" and value and block.spec.anyone_may_call and block.has(Gate.CALLERS_STAY_OPEN):
+        return "party_access would lock out callers: anyone may call"
     least, most = _RANGES[name]
     if value < least:
         return f"{name} must be at least {least}"

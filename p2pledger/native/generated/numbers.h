@@ -152,6 +152,7 @@ enum {
     GATE_CLOSURES_KEEP_RANK = 10,
     GATE_FORMER_KEYS = 10,
     GATE_PAGED_MIGRATIONS = 10,
+    GATE_CALLERS_STAY_OPEN = 10,
 };
 
 /* Operations. */

@@ -234,6 +234,7 @@ class Gate(Enum):
     FORMER_KEYS = 10, "The ledger remembers the latest keys that a party's accounts have removed."
 
     PAGED_MIGRATIONS = 10, "An application's migration can continue over blocks, and its failure fails its proposal."
+    CALLERS_STAY_OPEN = 10, "Where anyone may call, no vote sets `party_access` or closes the network."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -13,7 +13,7 @@ from p2pledger.market.conditions.claims import COUNTRY, Claim, Trusted, topic_ke
 from p2pledger.market.conditions.instruments import holds_until
 from p2pledger.market.conditions.membership import acting_for, require_unexpelled
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.reading.readers import READERS
+from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.market.rule import BlockContext, Refused, Rule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, is_valid_country
@@ -69,6 +69,9 @@ class IssueClaimRule:
             raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
         if not holds_until(operation.until_ms, block.time_ms):
             raise Refused(Reason.BAD_PARTY, rule="until_ms has passed")
+        is_closing = (operation.topic, operation.value, operation.subject) == (READERS, ENTITLED, operation.issuer)
+        if is_closing and block.spec.anyone_may_call and block.has(Gate.CALLERS_STAY_OPEN):
+            raise Refused(Reason.NOT_PERMITTED, rule="closing would lock out callers: anyone may call")
         row = Claim(operation.value, block.time_ms, operation.until_ms)
         books.put(Claim, operation.subject + key + operation.issuer, row)
 
