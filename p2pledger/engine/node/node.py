@@ -46,6 +46,7 @@ from p2pledger.engine.node.effects import Halt, JobKind, Persist, ReportAdmissio
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.evidence_reports import EvidenceReporter
 from p2pledger.engine.node.family import ConsensusFamily
+from p2pledger.engine.node.fault_log import FaultLog
 from p2pledger.engine.node.followers import ProgressReporter
 from p2pledger.engine.node.heaviest import HeaviestChainFamily
 from p2pledger.engine.node.intake import Intake
@@ -62,7 +63,6 @@ from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.engine.node.skipped_time import SkippedTime
 from p2pledger.engine.node.timers import earliest_ms
-from p2pledger.engine.node.fault_log import FaultLog
 from p2pledger.engine.node.trials import Trials
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
