@@ -45,7 +45,7 @@ from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation, since
-from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.text.dates import DAY_MS, time_text
 
 MAX_OPEN: Final = 256
 """The limit on open drafts that one party has posted.
@@ -182,7 +182,8 @@ class PostDraftRule:
     signed by   by
     needs       a deadline within 30 days; well-formed operations in force, of at most 32,768 bytes together, none of
                 them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party;
-                from rules version 8 on, no deal that the other firm has booked, unless it is declared separate
+                from rules version 8 on, no deal that the other firm has booked, unless it is declared separate;
+                with a stamp, a deadline before that expires
     changes     a new draft without signatures; its expiry is scheduled
     refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed,
                 already_booked, already_done, key_reused, and any refusal that arises in determining the operations'
@@ -207,9 +208,8 @@ class PostDraftRule:
         operations = decode_drafted(operation.operations, block)
         if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
             raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")
-        require_unsettled(books, operations)
-        if stamp := _stamp_with_key_of(books, operations, (by,)):
-            require_free_key(books, block, by, stamp.salt, stamp.made_ms)
+        if isinstance(stamp := operations[-1], StampDraft):
+            _check_stamp(books, block, operation, operations, stamp)
         requested = tuple(dict.fromkeys([one for each in operations for one in self._must_sign(books, each)]))
         if not 1 <= len(requested) <= _MAX_ASKED:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MAX_ASKED} accounts")
@@ -229,6 +229,22 @@ class PostDraftRule:
             books.put(AccountDraft, AccountDraft.key(account, identifier), AccountDraft())
         books.put(DraftRow, DraftRow.key(identifier), row)
         schedule(books, expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
+
+
+def _check_stamp(
+    books: Books, block: BlockContext, post: PostDraft, operations: Sequence[Operation], stamp: StampDraft
+) -> None:
+    """Refuse to post a stamped draft that cannot settle.
+
+    A stamp with a key has no random salt, so only the key's owner learns of it: others could try guesses of a payment.
+    """
+    is_own = _stamp_with_key_of(books, operations, (post.by,)) is not None
+    if is_own or not stamp.by:
+        require_unsettled(books, operations)
+    if is_own:
+        require_free_key(books, block, post.by, stamp.salt, stamp.made_ms)
+    if post.expires_ms >= stamp.expires_ms:  # The posting would outlast the record of its settlement.
+        raise Refused(Reason.BAD_DRAFT, f"the deadline must be before {time_text(stamp.expires_ms)}")
 
 
 def require_deadline(expires_ms: int, block: BlockContext) -> None:
@@ -315,7 +331,7 @@ class DeclineDraftRule:
 
     who may     the account that posted the draft, or one whose signature it needs
     signed by   by
-    needs       an open draft
+    needs       an open draft that has not settled by another route
     changes     the draft ends, with the reason
     refuses     unknown_draft, draft_ended
     """
@@ -328,6 +344,8 @@ class DeclineDraftRule:
 
     def execute(self, books: Books, operation: DeclineDraft, block: BlockContext) -> None:
         row = _require_part(books, block, operation.draft, operation.by)
+        if with_other_routes(books, row).status is DraftStatus.EXECUTED:
+            raise Refused(Reason.DRAFT_ENDED, "executed")
         self._observer.on_decline(books, block, operation.draft, row)
         row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)
         _end(books, block, operation.draft, row)
@@ -342,8 +360,7 @@ def expire_draft(books: Books, block: BlockContext, reference: bytes) -> int:
         return 1
     row = _require(books, reference)
     if row.status is DraftStatus.OPEN:
-        row = with_other_routes(books, row)
-        _end(books, block, reference, replace(row, status=DraftStatus.EXPIRED) if row.operations else row)
+        _expire(books, block, reference, row, "")
         return 1
     books.put(DraftRow, DraftRow.key(reference), None)
     for account in row.concerned:
@@ -362,7 +379,15 @@ def names_asset(row: DraftRow, asset: bytes) -> bool:
 
 def void_draft(books: Books, block: BlockContext, identifier: bytes, row: DraftRow, reason: str) -> None:
     """Let an open draft expire at once."""
-    _end(books, block, identifier, replace(row, status=DraftStatus.EXPIRED, reason=f"void after the {reason}"))
+    _expire(books, block, identifier, row, f"void after the {reason}")
+
+
+def _expire(books: Books, block: BlockContext, identifier: bytes, row: DraftRow, reason: str) -> None:
+    """End an open draft as expired, unless another route has decided it. Its signers would otherwise pay again."""
+    row = with_other_routes(books, row)
+    if row.status is DraftStatus.OPEN:
+        row = replace(row, status=DraftStatus.EXPIRED, reason=reason)
+    _end(books, block, identifier, row)
 
 
 def _require(books: Books, identifier: bytes) -> DraftRow:

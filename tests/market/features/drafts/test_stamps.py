@@ -1,13 +1,15 @@
 """A stamped draft settles once by any route, and never in the units of a later reorganisation."""
 
+from dataclasses import replace
 from itertools import permutations
 
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import ExecuteDraft, SignDraft
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft, StampDraft
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.market.features.approvals.requests import requesting
@@ -103,3 +105,30 @@ def test_a_posting_ends_when_its_draft_settles_by_another_route():
         line = seen(world, DraftLine, "posted_draft", post.id)
         assert (line.status, line.missing, line.reason[:16]) == ("executed", (), "by another route")
         world.pass_days(1)
+
+
+@pytest.mark.parametrize("event", ["split", "decline", "the stamp expires"])
+def test_a_posting_that_has_settled_elsewhere_stays_executed(event):
+    world = founded()
+    draft = stamped(world, Transfer(ALICE, BOB, SHARE, 1), age_ms=50 * DAY_MS)
+    late = replace(posting(world, *draft, by="bob"), expires_ms=draft[-1].expires_ms)
+    world.refuse("bad_draft", late, "bob")
+    world.do(post := replace(late, expires_ms=late.expires_ms - 1), "bob")
+    world.do(draft, "alice")
+    if event == "split":
+        carry_out(world, announce(world, terms_of(ReorganisationKind.SPLIT, outturn(SHARE, 2, 1))))
+    elif event == "decline":
+        world.refuse("draft_ended", DeclineDraft(post.id, BOB), "bob", rule="executed")
+    else:
+        world.pass_days(12)
+    line = seen(world, DraftLine, "posted_draft", post.id)
+    assert (line.status, line.reason[:16]) == ("executed", "by another route")
+
+
+def test_no_refusal_confirms_a_strangers_guess_of_a_draft_with_a_key():
+    world = founded()
+    draft = Transfer(ALICE, BOB, CASH, 7), StampDraft(key_digest("INV-1"), world.now_ms, ALICE)
+    world.do(list(draft), "alice")
+    world.refuse("unauthorised", list(draft), "carol")
+    world.do(posting(world, *draft, by="carol"), "carol")
+    world.refuse("already_done", posting(world, *draft), "alice")
