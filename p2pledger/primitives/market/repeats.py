@@ -63,10 +63,20 @@ def entry_salt(instruction: Instruct, number: int = 0) -> bytes:
     It omits the amounts of fees, and the prices of a venue that deals. A closed network hides them from other
     participants, who see the identifier and could try amounts against it.
     """
-    fees = _possible_fees(instruction) | _private_payments(instruction)
+    fees = omitted_payments(instruction)
     legs = sorted((leg.giver, leg.taker, leg.asset, 0 if leg in fees else leg.amount) for leg in instruction.legs)
     days = instruction.trade_day, instruction.settle_day
     return _salt_of("instruction", instruction.reference, *days, tuple(legs), number)
+
+
+def omitted_payments(instruction: Instruct) -> set[Leg]:
+    """Return the legs whose amounts ``entry_salt`` omits."""
+    return _possible_fees(instruction) | _private_payments(instruction)
+
+
+def private_prices(instruction: Instruct) -> set[Leg]:
+    """Return those of the omitted payments that may be prices."""
+    return _private_payments(instruction) - _possible_fees(instruction)
 
 
 def announcement_salt(announcement: Operation, number: int) -> bytes:

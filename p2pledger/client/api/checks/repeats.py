@@ -16,8 +16,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.fails import part_id
-from p2pledger.primitives.market.instructions import Instruct
-from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt, mirror_id
+from p2pledger.primitives.market.instructions import Instruct, Leg
+from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt, mirror_id, omitted_payments, private_prices
 from p2pledger.primitives.responses.matching import SUCCEEDED, InstructionEntries, InstructionEntry
 
 _MAX_QUERIED_LEGS: Final = 512
@@ -62,8 +62,11 @@ def _batches(instructions: Sequence[Instruct]) -> Iterator[list[Instruct]]:
 async def as_next_entry(client: Queries, instruction: Instruct, entry: InstructionEntry) -> Instruct:
     """Return an instruction with the salt of its first entry that was not cancelled.
 
-    Raises InvalidInput ``identifier_used`` if the ledger has it under another salt.
+    Raises InvalidInput ``identifier_used`` if the ledger has it under another salt, or ``terms_differ`` if another fill
+    has its identifier.
     """
+    if entry.status == "entered" and private_prices(instruction):
+        await _require_equal_prices(client, instruction, entry.instruction)
     if entry.status == "entered_otherwise":
         what = f"instruction {instruction.reference} was entered before, as {entry.instruction.hex()[:16]}"
         hint = "Do not send it again. Only a further trade gets another reference"
@@ -72,6 +75,17 @@ async def as_next_entry(client: Queries, instruction: Instruct, entry: Instructi
     if entry.status == "retired" and number + 1 < MAX_ENTRIES and await _was_cancelled(client, entry.instruction):
         number += 1
     return replace(instruction, salt=entry_salt(instruction, number))
+
+
+async def _require_equal_prices(client: Queries, instruction: Instruct, entered: bytes) -> None:
+    """The ledger would refuse a fill at another price like a repeat, which a job that may run twice takes for done."""
+    first = (await client.instruction_terms(entered)).statement
+    new = set(instruction.legs) - {Leg(each.giver, each.taker, each.asset, each.amount) for each in first.legs}
+    # A split or a partial settlement also changes the delivery, and a closed network may hide legs.
+    is_comparable = new <= omitted_payments(instruction) and len(first.legs) == len(instruction.legs)
+    if is_comparable and new & private_prices(instruction):
+        what = f"instruction {instruction.reference} was entered at another price, as {entered.hex()[:16]}"
+        raise InvalidInput(what, hint="If it is a further fill, give it its own reference", code="terms_differ")
 
 
 async def require_not_agreed(client: Queries, contract: AgreeContract) -> None:

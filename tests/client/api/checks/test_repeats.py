@@ -189,3 +189,15 @@ def test_a_seizure_under_the_same_document_is_a_repeat():
             assert ledger.do("order", **order | changes).reason is Reason.IDENTIFIER_USED
         ledger.do("order", **order, salt="07" * 16).check()
         assert ledger.holdings(SELLER)[BOND] == before - 21
+
+
+def test_a_fill_at_another_hidden_price_is_not_called_a_repeat(market):
+    def legs(price):
+        payments = f"{BUYER},{VENUE},{CASH},{price + 1}", f"{VENUE},{SELLER},{CASH},{price}"
+        return [f"{SELLER},{BUYER},{BOND},1", *payments]
+
+    market.enter(VENUE, "ORDER-7", legs=legs(100)).check()
+    market.assert_repeat(VENUE, "ORDER-7", legs=legs(100))
+    with pytest.raises(InvalidInput, match="was entered at another price") as refusal:
+        market.enter(VENUE, "ORDER-7", legs=legs(101))
+    assert refusal.value.code == "terms_differ"
