@@ -29,10 +29,12 @@ from p2pledger.client.api.sending.idempotency import attach_key
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
 from p2pledger.market.conditions.parties import customer_of, holder_of
+from p2pledger.primitives.chain.idempotency import key_digest, require_key
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.directory import Signers
@@ -51,7 +53,7 @@ from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
 
 _MAX_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")
-"""The terms that only a draft file can set, not a JSON body."""
+"""The terms of a draft besides its operations. A JSON body can set only ``once``."""
 _KEY_CHANGES: Final = (SetPolicy, StartRecovery, OrderRecovery)
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 _ORDER_WARNING: Final = (
@@ -165,14 +167,15 @@ async def propose(errand: Errand, accept_risk: bool = False) -> DraftAnswer:
 
 
 async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
-    """Implement ``propose``. A draft of JSON operations gets ``once`` as its idempotency key."""
+    """Implement ``propose``. A draft of JSON operations gets ``once``, or else its body's, as its idempotency key."""
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
         if errand.guest:  # The node would resolve its names with the operator's rights.
             raise InvalidInput("only members may add a draft as JSON", hint="Upload a draft file", code="not_entitled")
-        made, height = await errand.desk.transaction_of(await _operations(errand))
+        operations, once = await _operations(errand), once or _key_in(errand.body)
+        made, height = await errand.desk.transaction_of(operations)
         errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
-        if once:
+        if once and not isinstance(made.operations[-1], StampDraft):
             times_ms = await (await errand.desk.client()).signing_clock.signing_times()
             digest, max_bytes = digest_of(made.operations), errand.desk.genesis.parameters.max_transaction_bytes
             made = attach_key(made, once, b"", digest, signers=1, max_bytes=max_bytes, times_ms=times_ms)
@@ -187,6 +190,10 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
         if signer is None:
             hint = f"Sign the file first, or send {_TOKEN}"
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
+        *others, stamp = found.transaction.operations
+        if once and isinstance(stamp, StampDraft):
+            keyed = *others, StampDraft(key_digest(once), stamp.made_ms, signer)
+            found = Draft(replace(found.transaction, operations=keyed), found.asked, names=found.names)
         proposer = guest_party(context.scope) or holder_of(context.read.books, signer)
         if is_supervisor(context.read.books, proposer):  # Nobody else may learn whose an account is.
             _require_hidden_from_targets(context, found, proposer)
@@ -256,7 +263,7 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
         ) from None
     if not errand.has_token:
         raise InvalidInput("only its signers may add a draft", hint=f"Send {_TOKEN}", code="not_entitled")
-    _refuse_ignored(given, _FILE_TERMS, "Upload a draft file to set it")
+    _refuse_ignored(given.keys() - {"once"}, _FILE_TERMS, "Upload a draft file to set it")
     for line, (name, fields) in zip(given["operations"], found, strict=True):
         if beside := line.keys() - {"operation", "fields"}:
             _refuse_ignored(beside, [one.name for one in schema_of(operation_kind(name))], "Move it into fields")
@@ -269,6 +276,16 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
         if operation_kind(name) in _KEY_CHANGES and isinstance(account := fields.get("account"), str):
             await errand.read_state(partial(_require_reader_of, account))
     return found
+
+
+def _key_in(body: bytes) -> str:
+    """Return the idempotency key of a body that ``_operations`` has accepted, or ""."""
+    if "once" not in (given := parse_json(body)):
+        return ""
+    if not isinstance(once := given["once"], str):
+        raise InvalidInput("once must be a text", code="malformed")
+    require_key(once)
+    return once
 
 
 def _require_reader_of(account: str, context: ReadContext) -> None:

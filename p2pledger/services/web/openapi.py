@@ -97,7 +97,7 @@ _BODIES: dict[str, Schema] = {
     BYTES: {"type": "string", "format": "binary"},
     JSON: {
         "type": "object",
-        "properties": {"operations": {"type": "array", "items": _OPERATION}},
+        "properties": {"operations": {"type": "array", "items": _OPERATION}, "once": {"type": "string"}},
         "required": ["operations"],
     },
 }

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.oversight.reports.period import read_height
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
@@ -133,3 +134,19 @@ def test_a_draft_drops_an_item_of_a_list_only_with_accepted_risk(cluster: Cluste
     other = body("open_channel", channel, writers=["broker-3"]).encode()
     assert "would drop broker-2" in web.post("drafts", other, status=400, **token)["detail"]
     assert web.post("drafts?accept_risk=true", other, **token)["id"]
+
+
+@pytest.mark.slow
+def test_equal_payments_with_a_reference_are_told_apart_by_their_keys(
+    cluster: Cluster, web: Web, token: dict[str, str]
+):
+    ledger, payment = cluster.ledger(), json.loads(body("transfer", TRANSFER, reference="MARGIN"))
+    before, reasons = ledger.holdings("broker-2")[CNY], []
+    for key in {}, {}, {"once": "M-2"}, {"once": "M-2"}:
+        made = web.post("drafts", json.dumps(payment | key).encode(), **token)["id"]
+        file = web.ask(f"/api/v1/drafts/{made}/file", **token)[1]
+        reasons.append(ledger.submit(ledger.sign(Draft.decode(file))).reason.title)
+    assert reasons == ["ok", "key_reused"] * 2
+    assert ledger.holdings("broker-2")[CNY] == before + 100
+    for once, code in ("", "empty_key"), (7, "malformed"):
+        assert web.post("drafts", json.dumps(payment | {"once": once}).encode(), status=400, **token)["code"] == code

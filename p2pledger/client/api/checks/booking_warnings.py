@@ -89,8 +89,11 @@ def require_no_equal_posting(operations: Sequence[Operation], own: Iterable[Draf
     identity = _identity(operations)
     for line in own:
         if line.operations and _identity([decode_operation(bytes.fromhex(x)) for x in line.operations]) == identity:
-            what = f"the equal draft {line.id.hex()} is still open, and both could settle"
-            raise InvalidInput(what, hint=_SEPARATE_HINT, code="already_booked")
+            what, (_, key) = f"the equal draft {line.id.hex()} is still open", identity
+            if key:
+                hint = "Make a further draft with its own idempotency key (--once)"
+                raise InvalidInput(what, why="only one of them can settle", hint=hint, code="already_booked")
+            raise InvalidInput(what, why="both could settle", hint=_SEPARATE_HINT, code="already_booked")
 
 
 def _identity(operations: Sequence[Operation]) -> tuple[bytes, bytes]:
