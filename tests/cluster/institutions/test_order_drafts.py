@@ -125,7 +125,8 @@ def test_a_node_stores_no_order_that_its_target_could_read_there(closed: Market)
 
 def test_a_drafted_change_of_keys_names_no_account_to_a_stranger(closed: Market) -> None:
     first, second = (Keypair.generate().checked_public_key for _ in range(2))
-    change = {"account": "Birch", "policy": f"1 of {first}, {second}"}
+    present = KeyFile.load(closed.home / "Birch/keys/Birch.json").keypair.checked_public_key
+    change = {"account": "Birch", "policy": f"1 of {present}, {second}"}
     with served(closed.folder("A")) as web:
         web.reach(1)
         status, problem = post_by_http(closed, web, "Elm", "set_policy", **change)

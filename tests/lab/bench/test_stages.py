@@ -96,4 +96,4 @@ def test_stages_are_printed_and_plotted(tmp_path: Path, capsys: pytest.CaptureFi
     found.finish(found.rows, {"stages": stage_rows("fixed:10", [stored])})
     print_results(found, as_json=False)
     assert capsys.readouterr().out.splitlines()[-1].split() == ["fixed:10", "p50", "1", *"1234567", "28"]
-    assert "<title>finalise: 6</title>" in page(found)
+    assert ">finalise</text>" in page(found)

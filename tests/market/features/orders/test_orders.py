@@ -394,7 +394,7 @@ def test_an_order_whose_time_is_over_holds_nothing_though_nobody_has_ended_it() 
     )
     place = world.place
     assert holds_on(world.books, place, BOND, ALICE)
-    assert not holds_on(world.books, type(place)(place.height, until + 1, place.spec), BOND, ALICE)
+    assert not holds_on(world.books, type(place)(place.height, until + 1, place.spec, place.rules_version), BOND, ALICE)
 
 
 def test_a_lifted_order_leaves_nothing_in_the_queue() -> None:
