@@ -247,7 +247,7 @@ else:
         _reason = str(error)
     if (
         any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_"))
-        or any(not hasattr(_chosen, name) for name in set(__all__) & set(_reference.__all__) - {"verify_zip215"})
+        or any(not hasattr(_chosen, name) for name in set(__all__) & set(vars(_reference)) - {"evm", "verify_zip215"})
         or (compiled and not hasattr(_chosen, "Accelerated"))
     ):
         raise ImportError("the compiled core is older than its sources: rebuild it with `make environment`")

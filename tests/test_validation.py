@@ -14,7 +14,6 @@ from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.engine.consensus.poa import poa_proof
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node import chain as node_chain
-from p2pledger.engine.node.archive import EmptyArchive
 from p2pledger.engine.node.batches import BadBatch, BatchPool, HeldBatch, check_batch
 from p2pledger.engine.node.proposals import Proposals
 from p2pledger.oversight.verification.walk import genesis_step
@@ -23,6 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import BadBlock, BadTransactions, Chain, FullBlock, Sandbox
+from tests.engine.node.empty_archive import EmptyArchive
 from tests.retired_rules import retired_rules_allowed
 
 EUR, BOND = "EUR@BANK", "DE0001102580@CSD"

@@ -15,6 +15,7 @@ from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.schema.schemas import operation_name
 from scripts.generate import PACKAGE, notice
 from scripts.generate.operations_stub import operations_stub
+from scripts.generate.public_methods import PUBLIC_METHODS
 
 API = PACKAGE / "client" / "api"
 HEAD = f'"""{notice("client")}"""\n\n# fmt: off\n'
@@ -47,21 +48,13 @@ WRAPPED = {
     "Relayer": ["services/relay/relayer.py:Relayer"],
 }
 """The classes that sync and aio wrap, each after its bases. ``(Base)`` stands for the subclasses of that base."""
-PLUMBING = {
-    "aclose",
-    "check_loop",
-    "connect",
-    "end_node_session_soon",
-    "open_secondary",
-    "start_task",
-    "start_task_soon",
-    "unregister_stream",
-}
+PLUMBING = {"Connection", "Failover", "IndexClient", "ReadBarriers", "ReliableSubmitter", "SharedReads", "Submissions"}
+"""The bases that run a client's session. Of their members, only those in the reference are wrapped."""
 NOT_WRAPPED = {
     "LightClient": {"accept_headers", "follow_restores", "stop_saving"},
     "Ledger": {"aclose", "client", "events", "executions", "market"},
-    "Client": {*PLUMBING, "at", "follow", "settlements"},
-    "Earlier": PLUMBING,
+    "Client": {"aclose", "connect", "at", "follow", "settlements"},
+    "Earlier": {"aclose", "connect"},
     "Cluster": {"client", "connect", "ledger", "node"},
     "LinkedLedgers": {"ledgers", "relayer"},
 }
@@ -134,11 +127,20 @@ def features_file(name: str, features: Collection[tuple[str, str]]) -> str:
     return f"{HEAD}{imports}\n\nclass {name}(\n{bases}): ...\n"
 
 
+def not_wrapped(name: str) -> set[str]:
+    """Return the members of a class that its generated wrappers lack."""
+    bases = [node for place in WRAPPED[name] for node in classes_at(place).values() if node.name in PLUMBING]
+    internal = {key for node in bases for key in (*attributes_of(node), *methods_of(node))}
+    return {*NOT_WRAPPED.get(name, ()), *internal.difference(PUBLIC_METHODS["client"]["Client"].split())}
+
+
 def wrapper_class(name: str, nodes: Collection[ast.ClassDef], wrap: str) -> list[str]:
     """Return the lines of a class with the public members of ``nodes``, whose methods pass through ``wrap``."""
 
+    skipped = not_wrapped(name)
+
     def public(names: Iterable[str]) -> list[str]:
-        return [key for key in dict.fromkeys(names) if key[0] != "_" and key not in NOT_WRAPPED.get(name, ())]
+        return [key for key in dict.fromkeys(names) if key[0] != "_" and key not in skipped]
 
     lines = [f"\n\nclass Wrapped{name}:"]
     if attributes := sorted(public(key for node in nodes for key in attributes_of(node))):

@@ -243,7 +243,7 @@ def test_a_lie_in_any_one_value_of_any_kind_of_answer_is_outvoted(network, wire)
                 if sizes and place >= max(sizes):
                     break
             assert wire.changed, kind
-        assert client.seen_height == height
+        assert client.inner.seen_height == height
 
 
 @pytest.mark.parametrize("shift", [-MAX_HEIGHT_SPREAD - 1, 1, 2**40])
@@ -257,7 +257,7 @@ def test_a_false_height_neither_stalls_a_client_nor_lengthens_a_transaction_s_li
     wire.lies[network.liar] = move
     with sync.connect(network.office) as ledger:
         paid = ledger.transfer("broker-1", "Bob", CASH, 1).check()
-        assert paid.height <= ledger.read_barrier() == ledger.client.seen_height <= paid.height + 1
+        assert paid.height <= ledger.read_barrier() == ledger.client.inner.seen_height <= paid.height + 1
 
 
 async def test_a_false_status_does_not_move_the_start_of_a_stream(network, wire):

@@ -81,7 +81,7 @@ def test_the_table_of_finished_keys_is_bounded(cluster, monkeypatch):
     ledger, keys = cluster.ledger(), [f"many-{number}" for number in range(10)]
     first, again = (ledger.each_of([transfer_call(once=key) for key in keys]) for _ in range(2))
     assert first == again
-    assert sum(map(ledger.client.has_signed, keys)) == 4
+    assert sum(map(ledger.client.inner.has_signed, keys)) == 4
 
 
 @pytest.mark.slow

@@ -35,7 +35,7 @@ def stop_at_third_submission(ledger, stop):
             with trio.CancelScope(shield=True):
                 await trio.sleep(0.5)
 
-    ledger.client.before_submit = before_submit
+    ledger.client.inner.before_submit = before_submit
 
 
 def interrupt(ledger):
@@ -65,7 +65,7 @@ def test_a_stopped_bulk_call_pays_what_it_reports_and_can_be_resumed(cluster, st
     ledger = cluster.ledger("broker-5")
     before = ledger.holdings("broker-6")[CASH]
     tracked = stop(ledger)
-    ledger.client.before_submit = None
+    ledger.client.inner.before_submit = None
     sent = [each.id for each in tracked if each.is_sent]
     assert 0 < len(sent) < len(ITEMS)
     assert all(each.once == f"P-{each.item}" for each in tracked)

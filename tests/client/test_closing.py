@@ -120,7 +120,10 @@ async def test_linked_clusters_and_their_connections_close(library):
         async with using(library.connect_linked(pair.directory)) as linked:
             kept += [pair, linked]
             assert [link.name for link in await result(linked.links("cash"))] == ["securities"]
-        assert [ledger.client.is_closed for ledger in linked.ledgers.values()] == [True, True]
+        assert [getattr(ledger.client, "inner", ledger.client).is_closed for ledger in linked.ledgers.values()] == [
+            True,
+            True,
+        ]
         assert await result(pair.ledgers["cash"].holdings("broker-2"))
 
 

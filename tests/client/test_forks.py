@@ -69,7 +69,7 @@ def test_children_and_grandchildren_reconnect(cluster):
             for pid in [fork(each) for each in (work, client.status, ledger.close, stream.close, int)]:
                 join(pid)
             pay()
-            print(ledger.holdings("broker-4")["CNY@ICBC"] - before, client.times_lost)
+            print(ledger.holdings("broker-4")["CNY@ICBC"] - before, client.inner.times_lost)
     """
     assert run(program, cluster.directory) == ["12.00", "0"]
 

@@ -10,7 +10,7 @@ import pytest
 
 import p2pledger
 from p2pledger import aio, sync
-from scripts.generate.client import API, NOT_WRAPPED, methods_in, subclasses_in
+from scripts.generate.client import API, methods_in, not_wrapped, subclasses_in
 
 
 @pytest.mark.quick_cases("folder1-Views-client/api/views/base.py")
@@ -30,7 +30,8 @@ def test_no_feature_hides_the_method_of_another(folder, base, path):
 def test_a_wrapper_has_each_method_with_its_signature_and_docstring(library, name):
     wrapper, inner = getattr(library, name), getattr(p2pledger, name)
     functions = inspect.getmembers(inner, inspect.isfunction)
-    methods = {key for key, each in functions if key[0] != "_" and NOT_WRAPPED[name].isdisjoint({key, each.__name__})}
+    skipped = not_wrapped(name)
+    methods = {key for key, each in functions if key[0] != "_" and skipped.isdisjoint({key, each.__name__})}
     assert len(methods) > 10
     for key in methods | ({"__init__"} if name == "Cluster" else set()):
         own, wrapped = getattr(wrapper, key), getattr(inner, key)

@@ -43,8 +43,7 @@ def test_only_public_modules_list_their_exports() -> None:
         for path in PACKAGE.rglob("*.py")
         if re.search(r"^__all__\b", path.read_text(encoding="utf-8"), re.MULTILINE)
     }
-    # The reference core lists the names that it supplies in place of the compiled one.
-    others = {"p2pledger", "p2pledger.aio", "p2pledger.sync", "p2pledger.core", "p2pledger._reference"}
+    others = {"p2pledger", "p2pledger.aio", "p2pledger.sync", "p2pledger.core"}
     assert listing == {*PUBLIC_MODULES, *others}
 
 

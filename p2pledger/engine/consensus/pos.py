@@ -66,9 +66,8 @@ class PosRule:
     ranged = False
     rests = False
 
-    def __init__(self, clock: SlotClock, modifier_depth: int) -> None:
+    def __init__(self, clock: SlotClock) -> None:
         self._clock = clock
-        self._modifier_depth = modifier_depth
 
     def form(self, header: Header) -> str | None:
         return None if len(header.proof) == 32 else "malformed_proof"

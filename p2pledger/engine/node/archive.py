@@ -65,25 +65,6 @@ class Archive(Protocol):
         ...
 
 
-class EmptyArchive:
-    """A disk that holds nothing, for tests and for nodes that keep everything in memory."""
-
-    def batch(self, digest: bytes) -> bytes | None:
-        return None
-
-    def block(self, block_id: bytes) -> bytes | None:
-        return None
-
-    def final_block(self, height: int) -> bytes | None:
-        return None
-
-    def finalisation(self, height: int) -> bytes | None:
-        return None
-
-    def receipts(self, height: int) -> bytes | None:
-        return None
-
-
 @dataclass(frozen=True, slots=True)
 class Recovery:
     """The records that a node recovers from its disk at a restart. All bytes are canonical encodings.

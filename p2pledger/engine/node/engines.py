@@ -104,7 +104,7 @@ def producer_rule(genesis: Genesis) -> ProducerRule:
         case "pow":
             return PowRule(genesis.parameters.finality_depth)
         case "pos":
-            return PosRule(clock, genesis.parameters.modifier_depth)
+            return PosRule(clock)
         case "dpos":
             return DposRule(clock, genesis.network_id)
         case "poa":

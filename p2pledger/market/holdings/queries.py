@@ -61,11 +61,6 @@ def parties(version: Readable) -> Iterator[tuple[bytes, Party]]:
         yield key, Party.decode(row)
 
 
-def accounts_named(version: Readable, name: str) -> tuple[bytes, ...]:
-    """Return the accounts of the parties with this name, in key order."""
-    return tuple(account for account, party in parties(version) if party.name == name)
-
-
 def registers(version: Readable) -> Iterator[tuple[bytes, Register]]:
     """Yield each register with its 4-byte code."""
     for key, row in rows(version, Table.REGISTERS):

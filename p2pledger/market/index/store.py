@@ -430,10 +430,3 @@ def set_index_aside(folder: Path) -> Path:
     """Move a closed index into a new folder, and return that folder."""
     with translate_errors(folder):
         return set_aside(folder, [f"{INDEX_FILE}{suffix}" for suffix in ("", "-wal", "-shm")])
-
-
-def remove_index(folder: Path) -> None:
-    """Delete an index that nobody has open."""
-    with translate_errors(folder):
-        for suffix in ("", "-wal", "-shm"):
-            (folder / f"{INDEX_FILE}{suffix}").unlink(missing_ok=True)

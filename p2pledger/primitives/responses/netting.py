@@ -149,6 +149,3 @@ class Losses:
     unpriced: int
     """The number of closed-out trades that produced no claim, because no price of their asset was ever published."""
     lines: tuple[LossLine, ...]
-
-
-NettingRecord = NettingMarket | CycleNets | CycleLegs | Losses

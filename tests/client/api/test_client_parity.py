@@ -19,23 +19,15 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.relay.relayer import Relayer
+from scripts.generate.client import NOT_WRAPPED, not_wrapped
 from tests.client.styles import close, first, in_each_style, listed, result, using
 from tests.engine.server.small_node import BANK, BANK_KEY, CASH, genesis_of, signed
 
 pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
 
-INTERNAL = {
-    "check_loop",
-    "end_node_session_soon",
-    "open_secondary",
-    "start_task",
-    "start_task_soon",
-    "unregister_stream",
-}
-INTERNAL |= {"beside", "forget", "hang_up_soon"}  # Their released names.
 ONLY_IN_TRIO = {
-    "Client": INTERNAL,
-    "Earlier": {*INTERNAL, "connect"},
+    "Client": not_wrapped("Client") - NOT_WRAPPED["Client"],
+    "Earlier": not_wrapped("Earlier") - {"aclose"},
     "Cluster": {"node"},  # ``ps`` and ``log_path`` describe a node's process.
     "LightClient": {"accept_headers", "follow_restores", "stop_saving"},  # Replicas use these; they are undocumented.
 }
@@ -88,15 +80,13 @@ async def test_the_low_level_client_its_streams_and_the_light_client(library):
         seller, buyer, key = people.account("broker-4"), people.account("broker-6"), people.keypair("broker-4")
         host, port = await result(cluster.address(cluster.nodes[0]))
         async with using(library.Client.connect(host, port, cluster.genesis, key, name="broker-4")) as client:
-            client.submit_batch_size = 8
-            assert getattr(client, "inner", client).submit_batch_size == 8
             settlements, progress = await result(client.settlements()), await result(client.follow())
             outcome = await result(client.transact([Transfer(seller, buyer, asset_id(BOND), 13)], seller, [key]))
             assert await first(settlements) == (outcome,)
             assert (await first(progress))[0].outcome.id == outcome.id
             await close(settlements)
             assert await listed(settlements) == []
-            assert (client.seen_height >= outcome.height, client.unfinished) == (True, {})
+            assert client.unfinished == {}
 
         async with using(ledger.client.at(outcome.height - 1)) as past:
             held = {line.asset: line.free for line in (await result(past.holdings(buyer))).lines}

@@ -18,7 +18,7 @@ from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.cluster.restart_choice import restart_after
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.restore_detection import has_later_vote
-from p2pledger.engine.node.archive import EmptyArchive, Recovery
+from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.replay import replay
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.walk import walk
@@ -26,6 +26,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from tests.cluster.institutions.market import TIMEOUT_S, Market, ok
+from tests.engine.node.empty_archive import EmptyArchive
 from tests.polling import wait_until
 
 PAGE = Path(__file__).parents[3] / "docs" / "operating" / "disaster-recovery.md"

@@ -127,7 +127,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     assert "does not accept transactions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
     with sync.connect(market.home / "S") as ledger:
         wait_until(lambda: ledger.holdings("B"))
-        assert pin.endswith(ledger.client.trusted_header.id.hex())
+        assert pin.endswith(ledger.client.inner.trusted_header.id.hex())
     assert votes_of(market, "R") == votes_of(market, "S") == 0
     # A node without the first blocks is restored with its snapshot.
     market.at("S", "node", "backup", backup := market.home / "s.backup")

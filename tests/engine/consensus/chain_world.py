@@ -147,7 +147,7 @@ class FakePosLedger(FakeLedger):
     """One stake row for each key; somebody wins about every ``every`` slots while rows rest."""
 
     def __init__(self, keypairs: Sequence[Keypair], amounts: Sequence[int], every: int = 2) -> None:
-        self.rule = PosRule(CLOCK, MODIFIER_DEPTH)
+        self.rule = PosRule(CLOCK)
         self.rows = {
             sha256(keypair.public_key).digest(): Stake(amount, 0, keypair.public_key)
             for keypair, amount in zip(keypairs, amounts, strict=True)

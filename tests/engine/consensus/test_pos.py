@@ -20,7 +20,6 @@ from tests.engine.consensus.chain_world import (
     AGE_CAP,
     CLOCK,
     DEPTH,
-    MODIFIER_DEPTH,
     ChainWorld,
     FakePosLedger,
     broken_promise,
@@ -34,7 +33,7 @@ from tests.engine.consensus.chain_world import (
 KEYS = keypairs_of(4)
 GENESIS = genesis_of(KEYS)
 START = BlockRef.of(GENESIS.header)
-RULE = PosRule(CLOCK, MODIFIER_DEPTH)
+RULE = PosRule(CLOCK)
 ROW = sha256(KEYS[0].public_key).digest()
 EVERYTHING = 2**256 - 1
 

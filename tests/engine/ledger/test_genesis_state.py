@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.tables import Account, Party, Register, Table
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.features.accounts.conservation import check_conservation
-from p2pledger.market.holdings.queries import account_of, accounts_named, party_of, registers
+from p2pledger.market.holdings.queries import account_of, party_of, registers
 from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.genesis import Register as GenesisRegister
 from p2pledger.primitives.codec import encode
@@ -25,7 +25,6 @@ def test_the_members_have_their_accounts_and_parties() -> None:
     for member in genesis().members:
         assert account_of(version, member.account) == Account(member.policy)
         assert party_of(version, member.account) == Party(member.name, member.roles)
-        assert accounts_named(version, member.name) == (member.account,)
     assert version.count(Table.PARTIES) == len(genesis().members)
     seat = genesis().validators[0]
     assert account_of(version, account_of_key(seat.key)) == Account(Policy.of(seat.key))

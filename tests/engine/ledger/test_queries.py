@@ -73,7 +73,6 @@ def test_assets_and_accounts(market: Market) -> None:
     assert holding_queries.asset_row(market.version, UNKNOWN_ASSET) is None
     assert holding_queries.account_of(market.version, STRANGER) is None
     assert holding_queries.party_of(market.version, STRANGER) is None
-    assert holding_queries.accounts_named(market.version, "nobody") == ()
     names = [party.name for _, party in holding_queries.parties(market.version)]
     assert sorted(names) == sorted(("csdc", "ccdc", "bank", "issuer", "alice", "bob", "carol", "dave", "fund"))
 

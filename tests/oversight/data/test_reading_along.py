@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.reader import IndexReader
-from p2pledger.market.index.store import Index, remove_index
+from p2pledger.market.index.store import INDEX_FILE, Index
 from p2pledger.primitives.responses.history import History
 from tests.cli.commands import Command
 from tests.oversight.data.markets import node_of
@@ -34,7 +34,8 @@ def test_a_reader_that_found_no_index_finds_the_next_one(tmp_path: Path) -> None
     Index(tmp_path, bytes(8)).close()
     with closing(IndexReader(tmp_path, bytes(8))) as reader:
         for _ in range(5):
-            remove_index(tmp_path)
+            for path in tmp_path.glob(f"{INDEX_FILE}*"):
+                path.unlink()
             with pytest.raises(StorageFailed):
                 reader.height_at(0)
             Index(tmp_path, bytes(8)).close()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,8 +21,7 @@ from p2pledger.engine.rpc.health import STATES, Health
 from p2pledger.engine.server.integrity.scrubbing import DAMAGE_KINDS, Progress
 from p2pledger.engine.server.loop.resources import read_memory
 from p2pledger.engine.server.observability.attendance import Attendance
-from p2pledger.engine.server.observability.endpoints import open_probe_server, serve_probe
-from p2pledger.engine.server.observability.health import node_status
+from p2pledger.engine.server.observability.endpoints import open_probe_server
 from p2pledger.engine.server.observability.monitoring import Labels, Metrics, Probe, Status, label_set
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
@@ -172,16 +171,6 @@ def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> La
     if size.kind is None:
         return label_set(table=table)
     return label_set(table=table, kind=str(size.kind), row=names.get((size.table, size.kind), ""))
-
-
-async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_status: trio.TaskStatus[None]) -> None:
-    """Serve the metrics until cancelled, one request per connection. Raises InvalidInput ``cannot_listen``."""
-
-    async def get_status() -> Status:
-        return node_status(sample().health)
-
-    (probe := Probe("node")).set_callbacks(get_status, lambda metrics: add_sample(metrics, sample()))
-    await serve_probe(address, probe, task_status=task_status)
 
 
 async def serve_stopped_status(config: ServerConfig) -> None:
