@@ -24,100 +24,16 @@ from p2pledger._reference import (
     Proof,
     StateReleased,
     Verdict,
+    trade_records,
     verify_zip215,
 )
-from p2pledger._reference import trade_records as trade_records
-from p2pledger._reference.arguments import as_bytes as as_bytes
-from p2pledger._reference.arguments import as_rows as as_rows
+from p2pledger._reference.arguments import as_bytes, as_rows
 from p2pledger._reference.evm import opcodes, trace_program
 from p2pledger._reference.evm import values as evm
 from p2pledger._reference.proofs import range_statement
 from p2pledger._reference.records import ALL_VERSIONS, CURRENT_ROWS, NEWEST_VERSIONS, POSTING, pack_record
-from p2pledger._reference.values import GROUP_ORDER, PROOF_DOMAIN, Flags, ProofKind
-from p2pledger._reference.values import StateUnreadable as StateUnreadable
+from p2pledger._reference.values import GROUP_ORDER, PROOF_DOMAIN, Flags, ProofKind, StateUnreadable
 from p2pledger._reference.verify import verify_columns_by
-
-__all__ = [
-    "ALL_VERSIONS",
-    "CURRENT_ROWS",
-    "GROUP_ORDER",
-    "NEWEST_VERSIONS",
-    "POSTING",
-    "PROOF_DOMAIN",
-    "Branch",
-    "BranchInUse",
-    "Columns",
-    "Flags",
-    "Limits",
-    "MalformedBytes",
-    "PlainMovement",
-    "Proof",
-    "ProofKind",
-    "StateReleased",
-    "Transcript",
-    "Verdict",
-    "Version",
-    "batch_digest",
-    "block_events",
-    "changed_records",
-    "compiled",
-    "compiler",
-    "compress_pages",
-    "count_records",
-    "decode_value",
-    "description",
-    "empty_state",
-    "encode_batch",
-    "encode_value",
-    "evm",
-    "expand_page",
-    "filter_add",
-    "filter_has",
-    "find_record",
-    "has_shape",
-    "keccak256",
-    "level",
-    "levels",
-    "merge_records",
-    "merkle_proof",
-    "merkle_root",
-    "merkle_verify",
-    "merkle_verify_hash",
-    "opcodes",
-    "pack_record",
-    "posting_records",
-    "pow_search",
-    "prove_inner_product",
-    "range_statement",
-    "read_records",
-    "receipts",
-    "receipts_root",
-    "ristretto_from_edwards",
-    "ristretto_from_hash",
-    "ristretto_generators",
-    "ristretto_log",
-    "ristretto_multiply",
-    "ristretto_sum",
-    "ristretto_to_edwards",
-    "ristretto_valid",
-    "run_program",
-    "scan_batch",
-    "scan_transactions",
-    "set_level",
-    "sha256_many",
-    "sha512_many",
-    "sort_places",
-    "split_records",
-    "state_verify",
-    "subtree_records",
-    "trace_program",
-    "validate",
-    "verify_all",
-    "verify_batch",
-    "verify_columns",
-    "verify_proofs",
-    "verify_zip215",
-]
 
 CHOICES = ("", "compiled", "reference")
 
@@ -169,10 +85,13 @@ def _validate_by_libsodium(data: Buffer, network_id: bytes, limits: Limits) -> t
 
 if TYPE_CHECKING:
     # Both implementations have one face; the stub of the compiled one is its written form.
-    from p2pledger._core import Accelerated as Accelerated
     from p2pledger._core import (
+        Accelerated,
         Branch,
         Columns,
+        Conversion,
+        Layout,
+        PageCache,
         Transcript,
         Version,
         batch_digest,
@@ -225,9 +144,6 @@ if TYPE_CHECKING:
         verify_all,
         verify_columns,
     )
-    from p2pledger._core import Conversion as Conversion
-    from p2pledger._core import Layout as Layout
-    from p2pledger._core import PageCache as PageCache
     from p2pledger._core import ristretto_valid as _ristretto_valid
     from p2pledger._core import verify_batch as _verify_batch
     from p2pledger._core import verify_proofs as _verify_proofs
@@ -245,72 +161,71 @@ else:
         _chosen = _reference
         compiled = False
         _reason = str(error)
-    if (
-        any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_"))
-        or any(not hasattr(_chosen, name) for name in set(__all__) & set(vars(_reference)) - {"evm", "verify_zip215"})
-        or (compiled and not hasattr(_chosen, "Accelerated"))
-    ):
-        raise ImportError("the compiled core is older than its sources: rebuild it with `make environment`")
-
-    if compiled:  # Their references are the functions that they accelerate (primitives/accelerators.py).
-        Accelerated, Conversion, Layout = _chosen.Accelerated, _chosen.Conversion, _chosen.Layout
-    Branch = _chosen.Branch
-    Columns = _chosen.Columns
-    PageCache = _chosen.PageCache if compiled else None  # The reference core keeps every state in memory.
-    Transcript = _chosen.Transcript
-    Version = _chosen.Version
-    batch_digest = _chosen.batch_digest
-    block_events = _chosen.block_events
-    changed_records = _chosen.changed_records
-    compiler = _chosen.compiler
-    compress_pages = _chosen.compress_pages
-    count_records = _chosen.count_records
-    decode_value = _chosen.decode_value
-    empty_state = _chosen.empty_state
-    encode_batch = _chosen.encode_batch
-    encode_value = _chosen.encode_value
-    expand_page = _chosen.expand_page
-    filter_add = _chosen.filter_add
-    filter_has = _chosen.filter_has
-    find_record = _chosen.find_record
-    has_shape = _chosen.has_shape
-    keccak256 = _chosen.keccak256
-    level = _chosen.level
-    levels = _chosen.levels
-    merge_records = _chosen.merge_records
-    merkle_proof = _chosen.merkle_proof
-    merkle_root = _chosen.merkle_root
-    merkle_verify = _chosen.merkle_verify
-    merkle_verify_hash = _chosen.merkle_verify_hash
-    posting_records = _chosen.posting_records
-    pow_search = _chosen.pow_search
-    prove_inner_product = _chosen.prove_inner_product
-    read_records = _chosen.read_records
-    receipts = _chosen.receipts
-    receipts_root = _chosen.receipts_root
-    ristretto_from_edwards = _chosen.ristretto_from_edwards
-    ristretto_from_hash = _chosen.ristretto_from_hash
-    ristretto_generators = _chosen.ristretto_generators
-    ristretto_log = _chosen.ristretto_log
-    ristretto_multiply = _chosen.ristretto_multiply
-    ristretto_sum = _chosen.ristretto_sum
-    ristretto_to_edwards = _chosen.ristretto_to_edwards
-    run_program = _chosen.run_program
-    scan_batch = _chosen.scan_batch
-    scan_transactions = _chosen.scan_transactions
-    set_level = _chosen.set_level
-    sha256_many = _chosen.sha256_many
-    sha512_many = _chosen.sha512_many
-    sort_places = _chosen.sort_places
-    split_records = _chosen.split_records
-    state_verify = _chosen.state_verify
-    subtree_records = _chosen.subtree_records
-    validate = _chosen.validate if compiled else _validate_by_libsodium
-    verify_all = _chosen.verify_all if compiled else _verify_all_by_libsodium
-    verify_columns = _chosen.verify_columns if compiled else _verify_columns_by_libsodium
-    _ristretto_valid = _chosen.ristretto_valid
-    _verify_batch = _chosen.verify_batch if compiled else _verify_batch_by_libsodium
-    _verify_proofs = _chosen.verify_proofs
+    try:
+        for _method in vars(_reference.Branch):
+            if not _method.startswith("_"):
+                getattr(_chosen.Branch, _method)
+        if compiled:  # Their references are the functions that they accelerate (primitives/accelerators.py).
+            Accelerated, Conversion, Layout = _chosen.Accelerated, _chosen.Conversion, _chosen.Layout
+        Branch = _chosen.Branch
+        Columns = _chosen.Columns
+        PageCache = _chosen.PageCache if compiled else None  # The reference core keeps every state in memory.
+        Transcript = _chosen.Transcript
+        Version = _chosen.Version
+        batch_digest = _chosen.batch_digest
+        block_events = _chosen.block_events
+        changed_records = _chosen.changed_records
+        compiler = _chosen.compiler
+        compress_pages = _chosen.compress_pages
+        count_records = _chosen.count_records
+        decode_value = _chosen.decode_value
+        empty_state = _chosen.empty_state
+        encode_batch = _chosen.encode_batch
+        encode_value = _chosen.encode_value
+        expand_page = _chosen.expand_page
+        filter_add = _chosen.filter_add
+        filter_has = _chosen.filter_has
+        find_record = _chosen.find_record
+        has_shape = _chosen.has_shape
+        keccak256 = _chosen.keccak256
+        level = _chosen.level
+        levels = _chosen.levels
+        merge_records = _chosen.merge_records
+        merkle_proof = _chosen.merkle_proof
+        merkle_root = _chosen.merkle_root
+        merkle_verify = _chosen.merkle_verify
+        merkle_verify_hash = _chosen.merkle_verify_hash
+        posting_records = _chosen.posting_records
+        pow_search = _chosen.pow_search
+        prove_inner_product = _chosen.prove_inner_product
+        read_records = _chosen.read_records
+        receipts = _chosen.receipts
+        receipts_root = _chosen.receipts_root
+        ristretto_from_edwards = _chosen.ristretto_from_edwards
+        ristretto_from_hash = _chosen.ristretto_from_hash
+        ristretto_generators = _chosen.ristretto_generators
+        ristretto_log = _chosen.ristretto_log
+        ristretto_multiply = _chosen.ristretto_multiply
+        ristretto_sum = _chosen.ristretto_sum
+        ristretto_to_edwards = _chosen.ristretto_to_edwards
+        run_program = _chosen.run_program
+        scan_batch = _chosen.scan_batch
+        scan_transactions = _chosen.scan_transactions
+        set_level = _chosen.set_level
+        sha256_many = _chosen.sha256_many
+        sha512_many = _chosen.sha512_many
+        sort_places = _chosen.sort_places
+        split_records = _chosen.split_records
+        state_verify = _chosen.state_verify
+        subtree_records = _chosen.subtree_records
+        validate = _chosen.validate if compiled else _validate_by_libsodium
+        verify_all = _chosen.verify_all if compiled else _verify_all_by_libsodium
+        verify_columns = _chosen.verify_columns if compiled else _verify_columns_by_libsodium
+        _ristretto_valid = _chosen.ristretto_valid
+        _verify_batch = _chosen.verify_batch if compiled else _verify_batch_by_libsodium
+        _verify_proofs = _chosen.verify_proofs
+    except AttributeError:
+        raise ImportError("the compiled core is older than its sources: rebuild it with `make environment`") from None
 
     _level = os.environ.get("P2PLEDGER_LEVEL", "")
     if _level and compiled:

@@ -29,7 +29,7 @@ from scripts.generate.protocol_tables import DESCRIBED, GENERATED
 
 def format_default(name: str, source: str) -> str:
     """Return a field's default as a JSON file spells it."""
-    if source in ("None", "UNSET"):
+    if source == "None":
         return "left out"
     return f"`{json.dumps({} if name == 'peers' else ast.literal_eval(source))}`"
 

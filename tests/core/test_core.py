@@ -10,8 +10,9 @@ import pytest
 
 from p2pledger import _reference, core
 
-# The names whose implementation is chosen; the rest of core.__all__ is shared.
-CHOSEN = sorted(set(vars(_reference)) & set(core.__all__) - {"evm", "verify_zip215"})
+SHARED = {"Buffer", "evm", "trade_records", "verify_zip215"}
+# The names whose implementation is chosen; the others are shared.
+CHOSEN = sorted(name for name in vars(_reference).keys() & vars(core).keys() - SHARED if name[0] != "_")
 
 
 def run(choice: str | None, program: str) -> subprocess.CompletedProcess[str]:

@@ -80,7 +80,7 @@ _OPTIONAL_SETTINGS: Final = (
     "vote_routing",
     *_SETTING_BOUNDS,
 )
-"""Settings that are written only where they are not the default, since an earlier release does not know them."""
+"""Settings that are written only where they are not the default."""
 SERVE_PARTIES_FILE: Final = "serve-parties"
 """The name of the empty file that lets registered parties connect as clients.
 
@@ -88,13 +88,6 @@ It is not a setting, because earlier releases refuse a configuration with unknow
 """
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 _VOTE_ROUTINGS: Final = ("auto", "all-to-all", "collected")
-
-
-class _Unset(int):
-    """An integer that marks a setting as not given. It equals the default of earlier releases."""
-
-
-UNSET: Final = _Unset(1_024)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +135,7 @@ class ServerConfig:
     """The port on which the history index listens; 0 picks a free port at every start."""
     from_snapshot: bool = False
     """Whether a node without blocks starts from a peer's snapshot instead of the genesis."""
-    max_snapshot_mib: int = UNSET
+    max_snapshot_mib: int | None = None
     """If set, the largest snapshot that the node fetches. If left out, only the disk limits the size."""
     keep_blocks: int = 0
     """The node keeps at least this many of the newest blocks and prunes older ones; 0 keeps all (an archive)."""
@@ -203,7 +196,7 @@ class ServerConfig:
             raise BadConfiguration(f"index_keep_days must be 0 (keep all) or more, not {self.index_keep_days}")
         if self.keep_blocks < 0:
             raise BadConfiguration(f"keep_blocks must be 0 (keep all) or more, not {self.keep_blocks}")
-        if self.max_snapshot_mib < 1:
+        if self.max_snapshot_mib is not None and self.max_snapshot_mib < 1:
             raise BadConfiguration(f"max_snapshot_mib must be at least 1, not {self.max_snapshot_mib}")
         if not 0 <= self.degree <= 64 or self.degree == 1:
             raise BadConfiguration(
@@ -240,14 +233,9 @@ class ServerConfig:
         needs = (
             ("index_port", self.index_port, "index"),
             ("index_keep_days", self.index_keep_days, "index"),
-            ("max_snapshot_mib", self.has_snapshot_limit, "from_snapshot"),
+            ("max_snapshot_mib", self.max_snapshot_mib is not None, "from_snapshot"),
         )
         return [f"{name} has no effect without {other}" for name, on, other in needs if on and not getattr(self, other)]
-
-    @property
-    def has_snapshot_limit(self) -> bool:
-        """Whether ``max_snapshot_mib`` was set."""
-        return not isinstance(self.max_snapshot_mib, _Unset)
 
     @property
     def peer_addresses(self) -> dict[bytes, tuple[str, int]]:
@@ -277,7 +265,7 @@ def write_config(config: ServerConfig) -> None:
         "degree": config.degree,
         "trace": config.trace,
     }
-    if config.index:  # An earlier release does not know these.
+    if config.index:
         values |= {"index": True, "index_port": config.index_port}
     if config.seeds is not None:
         values["seeds"] = [list(seed) for seed in config.seeds]
@@ -285,8 +273,6 @@ def write_config(config: ServerConfig) -> None:
     values |= {
         name: getattr(config, name) for name in _OPTIONAL_SETTINGS if getattr(config, name) != getattr(defaults, name)
     }
-    if config.has_snapshot_limit:
-        values["max_snapshot_mib"] = config.max_snapshot_mib
     path, data = config.directory / CONFIG_FILE, (json.dumps(values, indent=2) + "\n").encode()
     if not path.exists() or path.read_bytes() != data:  # A write waits for the disk twice.
         write_durably(path, data)

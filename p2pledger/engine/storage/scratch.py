@@ -11,7 +11,6 @@ import fcntl
 import os
 import shutil
 import tempfile
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -23,12 +22,7 @@ from p2pledger.engine.storage.files import BATCH_FILE_PREFIX
 SCRATCH_PREFIX: Final = ".p2pledger-scratch-"
 SCRATCH_HINT: Final = "Make room on the disk, or set TMPDIR to a disk with room"
 _LOCK_FILE: Final = ".in-use"
-"""Its owner locks this file, because the lock of a directory would not reach other machines on a network mount.
-
-It locks the directory too, since release 0.6.0 takes and tests only that lock.
-"""
-_LOCKING_S: Final = 60
-"""How long an empty directory may still wait for the lock of release 0.6.0, which does not check that it exists."""
+"""Its owner locks this file, because the lock of a directory would not reach other machines on a network mount."""
 
 
 def total_bytes(paths: Iterable[Path]) -> int:
@@ -100,13 +94,9 @@ def remove_abandoned_scratch(data: Path) -> None:
     """Delete the scratch directories of killed processes."""
     for path in data.glob(f"{SCRATCH_PREFIX}*"):
         with suppress(OSError):
-            if not path.is_symlink() and path.stat().st_uid == os.geteuid() and not _is_just_created(path):
+            if not path.is_symlink() and path.stat().st_uid == os.geteuid():
                 with _locked(path):
                     _remove(path)
-
-
-def _is_just_created(path: Path) -> bool:
-    return not any(path.iterdir()) and time.time() - path.stat().st_mtime < _LOCKING_S
 
 
 def _remove(path: Path) -> None:
@@ -116,17 +106,9 @@ def _remove(path: Path) -> None:
 
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    """Take both locks, or raise BlockingIOError. The directory's comes first, so that it guards the new file."""
-    with ExitStack() as stack:
-        descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
-        stack.callback(os.close, descriptor)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise
-        except OSError:
-            pass  # Some network mounts lock only files.
-        descriptor = os.open(directory / _LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        stack.callback(os.close, descriptor)
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    """Lock a scratch directory, or raise BlockingIOError or FileNotFoundError."""
+    with open(directory / _LOCK_FILE, "ab") as file:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not os.path.samestat(os.fstat(file.fileno()), os.stat(file.name)):
+            raise FileNotFoundError(file.name)  # Another process has deleted it meanwhile.
         yield

@@ -1,6 +1,5 @@
 """Rebuilds and temporary copies check the free space, prefer the data disk, and leave nothing after a failure."""
 
-import fcntl
 import os
 import shutil
 import subprocess
@@ -14,7 +13,7 @@ from p2pledger.engine.directory.config import write_config
 from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import SnapshotFailed, StorageFailed
-from p2pledger.engine.storage.scratch import SCRATCH_PREFIX, remove_abandoned_scratch, scratch_directory
+from p2pledger.engine.storage.scratch import SCRATCH_PREFIX, scratch_directory
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.errors import leaf_exceptions
@@ -96,19 +95,3 @@ def test_only_abandoned_copies_are_deleted(tmp_path):
         with scratch_directory(tmp_path, 0):
             assert (used.exists(), abandoned.exists()) == (True, False)
     assert not any(tmp_path.iterdir())
-
-
-def test_scratch_folders_are_safe_beside_release_0_6_0_which_locks_the_folder_itself(tmp_path):
-    (old := tmp_path / f"{SCRATCH_PREFIX}old").mkdir()
-    with scratch_directory(tmp_path, 0) as own:
-        descriptors = [os.open(path, os.O_RDONLY) for path in (old, own)]  # The old one is about to be locked.
-        fcntl.flock(descriptors[0], fcntl.LOCK_EX)
-        with pytest.raises(BlockingIOError):
-            fcntl.flock(descriptors[1], fcntl.LOCK_EX | fcntl.LOCK_NB)
-    (old / "chain.db").touch()
-    remove_abandoned_scratch(tmp_path)
-    assert list(old.iterdir()) == [old / "chain.db"]
-    for descriptor in descriptors:
-        os.close(descriptor)
-    remove_abandoned_scratch(tmp_path)
-    assert not old.exists()

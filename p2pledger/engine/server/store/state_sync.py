@@ -230,7 +230,7 @@ class StateSync:
 
     def _check_size(self, size_bytes: int) -> None:
         what = f"the peer's snapshot has {size_bytes / _MIB:,.1f} MiB"
-        if self._config.has_snapshot_limit and size_bytes > self._config.max_snapshot_mib * _MIB:
+        if self._config.max_snapshot_mib is not None and size_bytes > self._config.max_snapshot_mib * _MIB:
             raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
         if not core.compiled and size_bytes > read_memory().limit_bytes:
             raise P2PLedgerError(f"{what}, which is more than this machine's memory", code="too_large")
