@@ -425,6 +425,7 @@ _APPLICATION: Final = _group(
     Entry("events", "List its events.", "programs.application:events"),
     Entry("install", "Copy a version to this directory's nodes.", "programs.application:install"),
     Entry("upgrade", "Propose a new version.", "programs.application:upgrade"),
+    Entry("python", "Propose its versions of Python.", "programs.application:python"),
 )
 
 _CONFIDENTIAL: Final = _group(

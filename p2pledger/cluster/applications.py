@@ -12,8 +12,10 @@ import trio
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.code.application_upgrades import wait_for_upgrade
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.voting import open_voters
+from p2pledger.engine.directory.application_libraries import require_libraries
 from p2pledger.engine.directory.applications import (
     allow_installed,
     find_installed,
@@ -22,12 +24,10 @@ from p2pledger.engine.directory.applications import (
 )
 from p2pledger.engine.directory.config import GENESIS_FILE
 from p2pledger.primitives.applications.code import ApplicationCode, allow_code, require_votable
-from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.changes import UpgradeApplication
 
-_POLL_S: Final = 0.02
 _NEW_DIRECTORY_HINT: Final = "Choose a new directory, or: p2pledger cluster down --purge"
 
 
@@ -84,27 +84,19 @@ async def upgrade_by_vote(
     """Install a version, vote for it, and return the height at which it has taken effect."""
     require_application(nodes.consortium.genesis)
     require_votable(code)
+    require_libraries(code)
     await trio.to_thread.run_sync(install_on_nodes, nodes.directory, code)
     change = UpgradeApplication(code.name, code.digest)
     async with open_voters(nodes, connect) as (ledger, voters):
         info = await ledger.application()
         if (info.versions[-1].name, info.versions[-1].digest) == (code.name, code.digest):
             return info.versions[-1].height
-        await voters.enact(await voters.pending(change) or await voters.propose(f"Upgrade to {code.name}", [change]))
-        return await _wait_for_upgrade(ledger.client, code, info.last_event)
-
-
-async def _wait_for_upgrade(client: Client, code: ApplicationCode, after: int) -> int:
-    while True:
-        lines = (await client.application_events(after=after)).statement.lines
-        for line in lines:
-            if line.name in ("upgraded", "upgrade_failed") and not line.transaction:
-                if (fields := decode_value(line.fields)).get("hash") == code.digest.hex():
-                    if line.name == "upgraded":
-                        return line.height
-                    what, hint = f"{code.name}.migrate has failed, so the old version stays", "See the nodes' logs"
-                    raise P2PLedgerError(what, why=fields["reason"], hint=hint, code="upgrade_failed")
-        if lines:
-            after = lines[-1].number
-        else:
-            await trio.sleep(_POLL_S)
+        proposal = await voters.pending(change) or await voters.propose(f"Upgrade to {code.name}", [change])
+        try:
+            line = await voters.enact(proposal)
+        except P2PLedgerError as error:
+            line = (await ledger.client.proposal(identifier=proposal)).statement.proposal
+            status = (await ledger.client.application_status()).statement
+            if error.code != "proposal_failed" or not (status.reason and line.why.endswith(status.reason)):
+                raise
+        return await wait_for_upgrade(ledger.client, change, line.decided_height)

@@ -10,7 +10,7 @@ CALLS = (".scaleb(", ".quantize(", ".normalize()", ".to_integral", "localcontext
 def test_each_rounding_method_names_a_context_of_the_package():
     found = []
     for path in PACKAGE.rglob("*.py"):
-        if path == PACKAGE / "primitives/applications/isolation.py":
+        if path.parent == PACKAGE / "primitives/applications" and path.name in ("isolation.py", "modules.py"):
             continue  # It does no arithmetic, and only keeps the context of a user's file apart from the process's.
         text = path.read_text("utf-8")
         for call in (each for each in CALLS if each in text):

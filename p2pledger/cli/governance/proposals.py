@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.preparing.proposals import ProposalFile
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.client.api.views.base import Viewed
+    from p2pledger.primitives.market.changes import UpgradeApplication
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
@@ -240,10 +241,14 @@ def listed(common: Common) -> None:
 
 
 async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[ProposalStatement]:
-    """Wait until the proposal has ended or governs the next block, and return it."""
+    """Wait until the proposal has ended or governs the next block, and return it.
+
+    An upgrade of the application ends with its migration. Raises P2PLedgerError ``upgrade_failed``.
+    """
     import trio
 
     from p2pledger.cli.governance.proposal_text import standing_text
+    from p2pledger.client.api.code.application_upgrades import wait_for_upgrade
     from p2pledger.engine.rpc.connection import TimedOut
 
     stated, until_s = "", trio.current_time() + timeout_s
@@ -251,7 +256,13 @@ async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[Propo
         answer = await client.proposal(number)
         line = answer.statement.proposal
         if not line.status.is_pending and answer.height + 1 >= line.effective_height:
-            return answer
+            if (upgrade := _enacted_upgrade(answer.statement)) is None:
+                return answer
+            with trio.move_on_at(until_s):
+                await wait_for_upgrade(client, upgrade, line.decided_height)
+                return answer
+            hint = "See its progress: p2pledger application show"
+            raise TimedOut(f"the migration of proposal {number} has not ended after {timeout_s:g} s", hint=hint)
         if (standing := standing_text(line)) != stated:
             stated = standing
             echo(f"waiting at height {answer.height}: {standing}")
@@ -261,6 +272,15 @@ async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[Propo
                 f"proposal {number} is not in force after {timeout_s:g} s", why=f"it is {standing}", hint=hint
             )
         await trio.sleep(_POLL_S)
+
+
+def _enacted_upgrade(response: ProposalStatement) -> UpgradeApplication | None:
+    from p2pledger.primitives.market.changes import UpgradeApplication, decode_change
+
+    changes = map(
+        decode_change, response.options[response.winner - 1].changes if response.proposal.enacted_height else ()
+    )
+    return next((each for each in changes if isinstance(each, UpgradeApplication)), None)
 
 
 def _written(file: Path | None, settings: Sequence[str], title: str) -> ProposalFile:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
+from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -95,6 +97,7 @@ def verify(
                         "transactions": audit.transactions,
                         "state_root": audit.state_root,
                         "findings": list(audit.findings),
+                        **({"pythons": [asdict(each) for each in audit.pythons]} if audit.pythons else {}),
                     }
                     for audit in audits
                 ],
@@ -114,6 +117,10 @@ def verify(
             if audit.executed_from > 1:
                 kept = f"{audit.name} keeps blocks from height {audit.first_height} on"
                 echo(f"  {kept}; executed from height {audit.executed_from}, on a proved snapshot")
+        pythons = max((audit.pythons for audit in audits), key=len, default=())
+        for line, later in zip_longest(pythons, pythons[1:]):
+            blocks = f"{line.height:,} to {later.height - 1:,}" if later else f"from {line.height:,} on"
+            echo(f"  blocks {blocks} ran in Python {' or '.join(line.versions)}")
         for finding in findings:
             echo(f"  {finding}")
         if any(verdict_of(audit) == "DAMAGED" for audit in audits):

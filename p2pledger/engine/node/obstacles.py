@@ -1,6 +1,6 @@
 """Holds back a block for which the node lacks the code, the Python or a library of the user's application.
 
-The node stays connected and answers from its last state. It casts no vote for a later block, since a vote needs the
+The node stays connected and answers from its last state. It notarises no later block, since that needs the
 executed parent. It looks again each second, so an installed version takes effect without a restart.
 """
 

@@ -2,7 +2,7 @@
 
 voting        the node is a validator, reaches a quorum and has caught up; or it produces blocks by work or stake
 following     the node has caught up, and is not meant to vote
-waiting       the network has not admitted the node, or has not made it a validator
+waiting       the network has not admitted the node, or has not made it a validator; or it cannot run the application
 connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
 catching_up   other nodes have final blocks that this node lacks
 observing     the node is a validator, but does not vote: its signer is away, its vote log lost, or it needs a restart

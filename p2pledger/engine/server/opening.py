@@ -274,7 +274,7 @@ def _require_environment(peer: ReadOnlyPeer | None, store: Store) -> None:
         return
     node = peer.node
     has_seat = node.validators.signer_index(node.keypair.public_key) is not None
-    if has_seat and store.highest_voted_view() <= node.final_block.header.view + _RECENT_VIEWS:
+    if has_seat and store.highest_block_view() <= node.final_block.header.view + _RECENT_VIEWS:
         obstacle = node.application.find_obstacle(node.final_version, peer.genesis, is_certified=False)
         if obstacle is not None and obstacle.code != "application_missing":
             raise BadConfiguration(obstacle.what, why=obstacle.why, hint=obstacle.hint, code=obstacle.code)

@@ -805,6 +805,11 @@ class Store:
         [newest] = self._votes.row("SELECT max(view) FROM votes") or (None,)
         return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
 
+    def highest_block_view(self) -> int:
+        """Return the highest view in which this node has voted for a block. It may nullify later ones in advance."""
+        [newest] = self._votes.row("SELECT max(view) FROM votes WHERE kind != ?", (int(VoteKind.NULLIFY),)) or (None,)
+        return int.from_bytes(newest or b"", "big")
+
     def vote_log_position(self) -> tuple[int, int, int]:
         """Return the highest view, the first of the recent views that are not pruned, and their number of votes.
 

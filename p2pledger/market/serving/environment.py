@@ -39,12 +39,12 @@ def find_obstacle(state: Readable, genesis: Genesis, *, is_certified: bool) -> N
 def explain_other_result(state: Readable, genesis: Genesis, height: int) -> NodeStopped | None:
     """Return the stop for a block that gives other roots here, if the validators may have had another environment."""
     pythons = pythons_in_force(Books(state), genesis)
-    what, sync = f"block {height:,} gives another result here", "or join from a later snapshot"
+    what, sync = f"block {height:,} gives another result here", "or begin at a later snapshot"
     if others := [each for each in pythons if each != PYTHON_VERSION]:
         why = f"the validators ran it in Python {' or '.join(pythons)}, and this is {PYTHON_VERSION}"
-        hint = f"Nothing is damaged. Pass that block in Python {others[0]}, {sync}"
+        hint = f"Execute that block in Python {others[0]}, {sync}"
         return NodeStopped(what, why=why, hint=hint, code="interpreter_options")
     if obstacle := find_obstacle(state, genesis, is_certified=False):
-        hint = f"Nothing is damaged. Pass that block with that library, {sync}"
+        hint = f"Execute that block with that library, {sync}"
         return NodeStopped(what, why=obstacle.what, hint=hint, code=obstacle.code)
     return None

@@ -16,17 +16,21 @@ from p2pledger import core
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore, replay_cache_bytes
 from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store, verify_directory
+from p2pledger.market.conditions.applications import python_history
+from p2pledger.market.serving.environment import explain_other_result
 from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
 from p2pledger.primitives.applications.code import reload_code
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import suggest_name
+from p2pledger.primitives.responses.applications import PythonLine
 
 DAMAGE_HINT: Final = (
     "Delete nothing. After a start, a node looks for damaged blocks and snapshots and repairs them from its peers; "
@@ -55,6 +59,8 @@ class Audit:
 
     ``transactions`` counts from this height.
     """
+    pythons: tuple[PythonLine, ...] = ()
+    """The versions of Python in which the validators have run the network's application, if it has one."""
 
     def differs_at(self, other: Audit) -> int | None:
         """Return the lowest height at which the two stores have different blocks, or None."""
@@ -157,7 +163,8 @@ def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], N
 
     def ended(*findings: str) -> Audit:
         root, heights = last.after.state_root.hex(), (store.first_height, store.anchor_height + 1)
-        return Audit(name, last.block.height, transactions, root, tuple(findings), tuple(block_ids), *heights)
+        pythons = python_history(Books(last.after.version), genesis.application.python) if genesis.application else ()
+        return Audit(name, last.block.height, transactions, root, tuple(findings), tuple(block_ids), *heights, pythons)
 
     try:
         for last in walk(genesis, store):
@@ -170,7 +177,12 @@ def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], N
         if genesis.engine == "simplex" and finalised != height and closing_of(genesis, store, last) is None:
             return ended(f"no certificate proves the final blocks from height {finalised + 1} to {height}")
     except PeerFault as fault:
-        if genesis.application and "not what its header says" in str(fault):
+        has_other_root = "not what its header says" in str(fault)
+        if genesis.application and (has_other_root or fault.code == "bad_receipts"):
+            parent, height = (last.before, last.block.height) if has_other_root else (last.after, last.block.height + 1)
+            if stop := explain_other_result(parent.version, genesis, height):
+                raise stop from None
+        if genesis.application and has_other_root:
             return ended(f"{fault}. {_OTHER_RESULT}")
         return ended(str(fault))
     return ended()

@@ -84,22 +84,24 @@ def resolve_import(name: str, level: int, importer: str) -> str:
 
 
 def imported_names(source: bytes, path: str) -> Iterator[str]:
-    """Yield the absolute names that a module can import on a node. The last part of a name may be an attribute.
-
-    A module with a mistake yields what it can, since loading it reports the mistake.
-    """
-    try:
-        nodes: list[ast.AST] = [ast.parse(source)]
-    except (SyntaxError, ValueError):
-        return
-    while nodes:
-        node = nodes.pop()
+    """Yield the absolute names that a module can import on a node. The last part of a name may be an attribute."""
+    for node in executed_nodes(source):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.level <= path.count("/"):
             module = resolve_import(node.module or "", node.level, path)
             yield from (f"{module}.{alias.name}" for alias in node.names)
-        elif isinstance(node, ast.If) and ast.unparse(node.test) in _NEVER_TRUE:
+
+
+def executed_nodes(source: bytes) -> Iterator[ast.AST]:
+    """Yield the syntax of a module that a node can execute. It yields nothing for bad syntax, which loading reports."""
+    try:
+        nodes: list[ast.AST] = [ast.parse(source)]
+    except (SyntaxError, ValueError):
+        return
+    while nodes:
+        yield (node := nodes.pop())
+        if isinstance(node, ast.If) and ast.unparse(node.test) in _NEVER_TRUE:
             nodes += node.orelse
         else:
             nodes += ast.iter_child_nodes(node)

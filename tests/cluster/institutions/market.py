@@ -97,11 +97,13 @@ class Market:
             path.write_text(json.dumps(values))
         return values
 
-    def start(self, *names: str, verb: str = "run") -> None:
+    def start(self, *names: str, verb: str = "run", python: str = sys.executable, **variables: str) -> None:
         for name in names:
-            command = [sys.executable, "-m", "p2pledger", "node", verb, "-d", self.home / name]
+            command = [python, "-m", "p2pledger", "node", verb, "-d", self.home / name]
             with (self.home / f"{name}.out").open("wb") as talk:
-                self.nodes[name] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=talk, env=environment())
+                self.nodes[name] = subprocess.Popen(
+                    command, stdin=subprocess.DEVNULL, stderr=talk, env=environment(**variables)
+                )
 
     def said(self, name: str) -> str:
         return (self.home / f"{name}.out").read_text()

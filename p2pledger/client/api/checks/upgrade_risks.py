@@ -1,7 +1,8 @@
-"""Checks that the validators can run a rules version before anybody supports its activation.
+"""Checks that the validators can run a rules version, an application or a Python before anybody supports it.
 
 A node stops before the first block of rules that its release does not know, and no vote can reverse that without a
-quorum. The ledger cannot know the releases, so the commands and the library ask the nodes.
+quorum. Likewise it waits for code or a Python that it lacks. The ledger cannot know what the nodes have, so the
+commands and the library ask them.
 """
 
 from __future__ import annotations
@@ -26,9 +27,12 @@ from p2pledger.primitives.text.parsers import parse_json
 
 if TYPE_CHECKING:
     from p2pledger.primitives.chain.validators import Validators
+    from p2pledger.primitives.market.changes import Change
     from p2pledger.primitives.schema.schemas import Operation
 
 _QUERY_TIMEOUT_S: Final = 5.0
+_REPORT_INTERVAL_S: Final = 5.5
+"""The time within which a node asks its peers for their releases again."""
 _MAX_SHOWN_NODES: Final = 10
 UPGRADE_OPERATIONS: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
 """The operations that can support a rules upgrade. They are listed by name, to avoid importing their modules."""
@@ -78,57 +82,106 @@ async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> N
 
 
 async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:
-    """Return a warning if the operations support rules that no quorum can run.
+    """Return a warning if the operations support rules, an application or a Python that no quorum can run.
 
-    ``warn`` is called if only a minority of validators cannot run them.
+    ``warn`` is called if only a minority of validators cannot. An application or a Python may be proposed before the
+    nodes have it, so only a vote for it is a risk.
     """
     if client.genesis.engine != "simplex" or UPGRADE_OPERATIONS.isdisjoint(type(each).__name__ for each in operations):
         return []
-    if not (version := await _supported_version(client, operations)):
-        return []
-    validators = await _newest_validators(client)
-    releases = await _fetch_releases(client, {seat.key for seat in validators.members})
-    unfit = [seat for seat in validators.members if seat.key not in releases or releases[seat.key].rules < version]
-    reasons = [
-        f"{seat.name} runs release {reported.version} with rules up to {reported.rules}"
-        if (reported := releases.get(seat.key))
-        else f"{seat.name} could not be asked"
-        for seat in sorted(unfit, key=lambda seat: seat.name)
-    ]
-    more = f" and {len(reasons) - _MAX_SHOWN_NODES} more" if reasons[_MAX_SHOWN_NODES:] else ""
-    named = escape_invisible(", ".join(reasons[:_MAX_SHOWN_NODES])) + more
-    weight = validators.total_weight - sum(seat.weight for seat in unfit)
-    if weight < validators.quorum:
-        weights = f"the quorum is {validators.quorum} of {validators.total_weight}, and {weight} can run them"
-        return [f"the ledger would halt under rules version {version}: {weights} ({named}); upgrade those nodes first"]
-    if unfit:
+    version, voted = await _supported_changes(client, operations)
+    risks = await _rules_risks(client, version, warn) if version else []
+    for change in voted:
+        risks += await _application_risks(client, change, warn)
+    return risks
+
+
+async def _rules_risks(client: Client, version: int, warn: Callable[[str], None]) -> list[str]:
+    def find_fault(release: NodeRelease) -> str:
+        return f"runs release {release.version} with rules up to {release.rules}" if release.rules < version else ""
+
+    shortfall, named = await _find_unfit(client, find_fault)
+    if shortfall:
+        what = f"the ledger would halt under rules version {version}"
+        return [f"{what}: {shortfall} can run them ({named}); upgrade those nodes first"]
+    if named:
         warn(f"a validator that cannot run rules version {version} stops until it is upgraded: {named}")
     return []
 
 
-async def _supported_version(client: Client, operations: Sequence[Operation]) -> int:
-    """Return the newest rules version whose activation the operations propose, vote for or submit; 0 if none."""
+async def _application_risks(client: Client, change: Change, warn: Callable[[str], None]) -> list[str]:
+    from p2pledger.primitives.market.changes import SetPython, UpgradeApplication
+
+    def find_fault(release: NodeRelease) -> str:
+        if not release.python:
+            return f"does not say what it has, in release {release.version}"
+        if isinstance(change, SetPython):
+            return "" if release.python in change.versions else f"runs Python {release.python}"
+        return "" if isinstance(change, UpgradeApplication) and change.digest in release.applications else "lacks it"
+
+    if isinstance(change, UpgradeApplication):
+        needed, remedy = f"{change.name} {change.digest.hex()[:16]}", "run 'p2pledger application install' there"
+    elif isinstance(change, SetPython):
+        needed, remedy = f"Python {' or '.join(change.versions)}", "move those nodes"
+    else:
+        return []
+    shortfall, named = await _find_unfit(client, find_fault)
+    if shortfall and client._trusts_node:  # A peer may have got it since its last report.
+        await trio.sleep(_REPORT_INTERVAL_S)
+        shortfall, named = await _find_unfit(client, find_fault)
+    if shortfall:
+        what = f"the ledger would halt without {escape_invisible(needed)}"
+        return [f"{what}: {shortfall} can run it ({named}); {remedy} first"]
+    if named:
+        warn(f"a validator without {escape_invisible(needed)} waits until it has it: {named}")
+    return []
+
+
+async def _find_unfit(client: Client, find_fault: Callable[[NodeRelease], str]) -> tuple[str, str]:
+    """Return the weights if the validators without a fault are no quorum, and a list of those with one.
+
+    Each is a text, which is empty if there is nothing to report.
+    """
+    validators = await _newest_validators(client)
+    releases = await _fetch_releases(client, {seat.key for seat in validators.members})
+    weight, reasons = validators.total_weight, []
+    for seat in sorted(validators.members, key=lambda seat: seat.name):
+        if fault := find_fault(releases[seat.key]) if seat.key in releases else "could not be asked":
+            weight -= seat.weight
+            reasons.append(f"{seat.name} {fault}")
+    more = f" and {len(reasons) - _MAX_SHOWN_NODES} more" if reasons[_MAX_SHOWN_NODES:] else ""
+    weights = f"the quorum is {validators.quorum} of {validators.total_weight}, and {weight}"
+    return weights * (weight < validators.quorum), escape_invisible(", ".join(reasons[:_MAX_SHOWN_NODES])) + more
+
+
+async def _supported_changes(client: Client, operations: Sequence[Operation]) -> tuple[int, list[Change]]:
+    """Return the newest rules version that the operations propose, vote for or submit, and the changes voted for.
+
+    The version is 0 if there is none.
+    """
     from p2pledger.primitives.chain.activation import ActivateRules
     from p2pledger.primitives.market import changes
     from p2pledger.primitives.market.governance import CastVote, Option, Propose
 
-    def versions(options: Iterable[Option]) -> list[int]:
-        made = [changes.decode_change(data) for option in options for data in option.changes]
-        return [change.version for change in made if isinstance(change, changes.ActivateRules)]
+    def changes_of(options: Iterable[Option]) -> list[Change]:
+        return [changes.decode_change(data) for option in options for data in option.changes]
 
-    found = [0]
+    versions = [0]
+    proposed: list[Change] = []
+    voted: list[Change] = []
     for operation in (*operations, *await _posted_operations(client, operations)):
         if isinstance(operation, ActivateRules):
-            found.append(operation.version)
+            versions.append(operation.version)
         elif isinstance(operation, Propose):
             with suppress(PeerFault):  # The ledger refuses a malformed change.
-                found += versions(operation.options)
+                proposed += changes_of(operation.options)
         elif isinstance(operation, CastVote):
             with suppress(RequestFailed):  # The ledger refuses a vote on an unknown proposal.
                 response = (await client.proposal(identifier=operation.proposal)).statement
                 preferred = [at for at in takewhile(bool, operation.ranking) if at <= len(response.options)]
-                found += versions(response.options[at - 1] for at in preferred if response.proposal.status.is_pending)
-    return max(found)
+                voted += changes_of(response.options[at - 1] for at in preferred if response.proposal.status.is_pending)
+    versions += [each.version for each in (*proposed, *voted) if isinstance(each, changes.ActivateRules)]
+    return max(versions), voted
 
 
 async def _posted_operations(client: Client, operations: Sequence[Operation]) -> list[Operation]:
@@ -169,7 +222,8 @@ async def _fetch_releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeR
             [text] = await client.query("health")
             if client._trusts_node:  # The client may have moved meanwhile.
                 for peer in parse_json(str(text)).get("connected", ()):
-                    known[bytes.fromhex(peer["key"])] = NodeRelease(peer["release"], peer["rules"])
+                    installed = peer.get("python", ""), tuple(map(bytes.fromhex, peer.get("applications", ())))
+                    known[bytes.fromhex(peer["key"])] = NodeRelease(peer["release"], peer["rules"], None, *installed)
 
     async def query_endpoint(endpoint: Endpoint) -> None:
         with suppress(P2PLedgerError):

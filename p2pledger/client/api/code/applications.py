@@ -25,6 +25,7 @@ from p2pledger.client.api.code.application_results import (
     refusal_of,
     result_of_query,
 )
+from p2pledger.client.api.code.application_upgrades import wait_for_migration
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.queries import Queries
@@ -39,6 +40,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine
 
 _POLL_S: Final = 0.05
+_MIGRATION_TIMEOUT_S: Final = 60.0
 
 
 async def fetch_call_value(client: Queries, outcome: Outcome, *, is_keyed: bool) -> Any:
@@ -87,11 +89,14 @@ class ApplicationCalls(LedgerBase):
         With the idempotency key ``once``, a repeat returns the first result,
         and other arguments raise InvalidInput ``name_reused``.
 
+        During a migration it waits, and then calls the new version.
+
         Raises ``Rejected`` if the method rejects the call, ``Refused`` for any other refusal, InvalidInput ``bad_call``
         for wrong arguments, and NotFinalInTime if the call may still succeed.
         """
         if not isinstance(by, str | Keypair):
             raise InvalidInput(f"by must be a name or a Keypair, not {type(by).__name__}", code="usage")
+        until_s = trio.current_time() + timeout_s
         fields: dict[str, FieldInput] = {
             "by": by if isinstance(by, str) else account_of_key(by.public_key).hex(),
             "method": method,
@@ -105,6 +110,8 @@ class ApplicationCalls(LedgerBase):
             outcome = await self.client.transact([operation], account, [by], once=once, timeout_s=timeout_s)
         if not outcome.ok:
             self._forget_methods_after(outcome.code)
+            if (left_s := await self._outwait_migration(outcome.code, until_s)) > 0:
+                return await self.call(method, by=by, pay=pay, once=once, timeout_s=left_s, **arguments)
             raise refusal_of(outcome)
         fetch = partial(fetch_call_value, self.client, outcome, is_keyed=bool(once))
         return CallResult(await self._read_with_retry(fetch, timeout_s), outcome)
@@ -115,6 +122,8 @@ class ApplicationCalls(LedgerBase):
         data = await self._encode_arguments("query", method, arguments)
         answer = (await self._read_with_retry(partial(self.client.application_query, method, data))).statement
         self._forget_methods_after(answer.code)
+        if await self._outwait_migration(answer.code, trio.current_time() + _MIGRATION_TIMEOUT_S) > 0:
+            return await self.query(method, **arguments)
         return result_of_query(answer)
 
     @checks_arguments
@@ -137,8 +146,16 @@ class ApplicationCalls(LedgerBase):
         return [] if pay is None else await self._read_with_retry(lambda: self._resolver.run(convert))
 
     def _forget_methods_after(self, code: int) -> None:
-        if code == Reason.BAD_CALL:
+        if code in (Reason.BAD_CALL, Reason.APPLICATION_MIGRATING):
             self._known_methods = None
+
+    async def _outwait_migration(self, code: int, until_s: float) -> float:
+        """If a migration has caused this refusal, wait for its end. Return the seconds left for a retry, or 0."""
+        if code == Reason.APPLICATION_MIGRATING:
+            with trio.move_on_at(until_s):
+                await self._read_with_retry(partial(wait_for_migration, self.client))
+                return until_s - trio.current_time()
+        return 0
 
     async def _encode_arguments(self, kind: str, method: str, arguments: Mapping[str, object]) -> bytes:
         if self._known_methods is not None and self._known_methods[0] == self.client.times_restored:

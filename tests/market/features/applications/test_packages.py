@@ -81,6 +81,11 @@ def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
         read_application(write(tmp_path / "d.py", f"__requires__ = ['attrs>=1']{LONE}"))
 
 
+def test_a_data_file_is_refused(tmp_path):
+    with pytest.raises(InvalidInput, match="reads a file"):
+        require_stated_imports(read_application(write(tmp_path / "a.py", f"def rates(): return open('rates'){LONE}")))
+
+
 @pytest.mark.parametrize(("module", "why"), [("loose_tariff", "would go unnoticed"), ("importlib", "does not cover")])
 def test_code_outside_the_hash_is_refused(tmp_path, monkeypatch, module, why):
     (tmp_path / "elsewhere").mkdir()

@@ -21,7 +21,7 @@ def test_the_explorer_decodes_calls_and_events(driver):
         web.reach(outcome.height)
         page = Page(driver, web.address.rstrip("/"))
         page.open("?application")
-        for words in "take(units: int)", f'put(key="{MARKUP}", sender="alice")':
+        for words in "take(units: int)", "Python version", f'put(key="{MARKUP}", sender="alice")':
             page.sees(words)
         page.go(f"?transaction={outcome.id.hex()}")
         page.sees(f'put(key="{MARKUP}")')

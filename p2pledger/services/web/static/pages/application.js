@@ -26,6 +26,8 @@ export default async function ({ signal }) {
   const title = t("menu.application");
   const answer = await get("application").catch((error) => (error.code === "no_application" ? null : Promise.reject(error)));
   if (!answer) return { title, body: [heading("", title), empty(t("application.none"), h("code", {}, "p2pledger docs start/applications"))] };
+  const status = await get("views/application_status");
+  const listed = (label, items) => (items.length ? [[t(label), code(items.join(", "))]] : []);
   const events = await section(t("application.events"), () => pages("application/events"), eventTable, { wide: true, live: signal });
   return {
     title,
@@ -35,6 +37,10 @@ export default async function ({ signal }) {
         block(t("application.methods"), record(answer.methods.map((each) => [code(signature(each)), [code(`@${each.kind}`), " ", text(each.summary)]]))),
         block(t("application.versions"), record([
           ...answer.versions.map((each) => [number(each.version), [code(each.name), " ", short(each.digest), " ", t("block"), " ", blockLink(each.height)]]),
+          ...(status.digest ? [[t("application.upgrade"), [short(status.digest), " ", t(`application.phase.${status.phase}`), " ", text(status.reason)]]] : []),
+          ...listed("application.python", status.pythons.at(-1).versions),
+          ...listed("application.modules", status.modules),
+          ...listed("application.libraries", status.libraries),
           [t("program.account"), link(address("member", answer.account), t("program.holdings"))],
         ])),
         events),
