@@ -528,7 +528,7 @@ GUESSES: Final = {
 AFTER_REFUSAL: Final = {
     "expired": "Send it again: a signed transaction is valid only for a window of heights",
     "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
-    "key_reused": "'p2pledger tx find' shows the first use. Give only a new transaction a new key",
+    "key_reused": "It may be paid already: 'p2pledger tx find' shows the first use. Only another one gets a new key",
     "fee_too_low": "Allow more with --max-fee",
     "unauthorised": "Omit --sign, so that all required signers sign. If colleagues must sign too, use --for-approval",
     "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",

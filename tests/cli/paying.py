@@ -74,7 +74,7 @@ def posted_trade(ledger, _):
 
 
 def request(ledger, _):
-    return ledger.request_approval([transfer_call()]).id.hex()
+    return ledger.request_approval([transfer_call()], once=new_name()).id.hex()
 
 
 def notes(ledger, _):
@@ -199,7 +199,7 @@ def redeemed_notes(ledger, _):
 _ESCROW_WORDS = " ".join(f"{name}={value}" for name, value in ESCROW_TERMS.items())
 COMMANDS = {
     "tx transfer": Way(f"{A} {B} {BOND} 1"),
-    "tx transfer --for-approval": Way(f"{A} {B} {BOND} 1"),
+    "tx transfer --for-approval": Way(f"{A} {B} {BOND} 1 --reference @", lambda *_: new_name(), needs_key=True),
     "tx transfer --confidential": Way(f"{A} {B} {BOND} 1", stage="pools"),
     "tx trade": Way(f"{A} {B} {BOND} 1 {CASH} 9.50"),
     "tx trade --confidential": Way(f"{A} {B} {BOND} 1 {SHARE} 2", stage="pools"),

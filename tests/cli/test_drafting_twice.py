@@ -102,3 +102,39 @@ def test_a_request_executes_a_draft_that_has_its_key(cluster):
     request = ledger.request_approval([ledger.draft_of([transfer_call()], once="D-2")], once="D-2")
     assert ledger.approve(request).status == "executed"
     assert code_of(ledger.all_of, [transfer_call()], once="D-2") == "name_reused"
+
+
+def test_the_lookup_of_a_key_finds_a_draft_and_a_request(cluster, run):
+    ledger = cluster.ledger()
+    if ledger.client.genesis.rules < 10:
+        pytest.skip("these rules have no held keys")
+    paid = ledger.submit(ledger.sign(ledger.draft_of([transfer_call()], once="F-1"))).check()
+    found = run("tx", "find", A, "F-1")
+    assert (found.code, found.values["held_by_draft"]) == (0, paid.id.hex())
+    request = ledger.request_approval([transfer_call()], once="F-2")
+    found = run("tx", "find", A, "F-2")
+    assert (found.code, found.values["held_by_request"]) == (1, request.id.hex())
+    ledger.approve(request)
+    assert run("tx", "find", A, "F-2").code == 0
+    assert [code_of(ledger.find_outcome, A, key) for key in ("F-1", "F-2")] == ["other_route"] * 2
+
+
+def test_no_draft_is_written_with_the_key_of_a_direct_call(cluster):
+    ledger = cluster.ledger()
+    if ledger.client.genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    assert "settle before" in ledger.draft_of([transfer_call()], once="F-3").text()
+    ledger.all_of([transfer_call()], once="F-3").check()
+    assert code_of(ledger.draft_of, [transfer_call()], once="F-3") == "other_route"
+
+
+def test_a_request_beside_an_equal_open_one_needs_a_key(cluster, run):
+    ledger, pay = cluster.ledger(), ("tx", "transfer", A, B, CASH)
+    call = "transfer", {"source": A, "target": B, "asset": CASH, "amount": 41}
+    first = ledger.request_approval([call])
+    assert code_of(ledger.request_approval, [call]) == "already_booked"
+    assert run(*pay, "41.00", "--for-approval").values["code"] == "already_booked"
+    assert run(*pay, 42, "--for-approval").code == 0
+    ledger.approve(first)
+    assert run(*pay, 41, "--for-approval").code == 0
+    assert run(*pay, 41, "--for-approval", "--once", "F-4").code == 0

@@ -40,10 +40,10 @@ class Edit(NamedTuple):
 OTHER_REGISTER = "that leaves out another register of its security"
 EDITS = (
     Edit(
-        OTHER_REGISTER, "docs/market/contracts.md", "--by CCDC --per 1000000", "--by CCDC --per 1000000 --accept-risk"
+        OTHER_REGISTER, "docs/market/contracts.md", "--by CCDC --per 1000000", "--by CCDC --per 1000000 --all-registers"
     ),
     Edit(OTHER_REGISTER, "docs/market/corporate-actions.md", "--kind split", "--accept-risk --kind split"),
-    Edit(OTHER_REGISTER, "docs/market/overview.md", "--kind interest", "--accept-risk --kind interest"),
+    Edit(OTHER_REGISTER, "docs/market/overview.md", "--kind interest", "--all-registers --kind interest"),
     Edit(
         "`import` with discrepancies",
         "docs/start/settlement-day.md",

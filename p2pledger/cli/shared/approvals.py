@@ -64,6 +64,7 @@ def request_approval(
 
     if not terms.get("once"):  # The key belongs to these arguments, whichever operations they give in a repeat.
         terms |= {"once": current_command().automatic_key(), "content": terms.get("content") or bytes(6)}
+        terms["is_key_automatic"] = True
 
     async def prepare(queue: ApprovalQueue) -> ApprovalRequest:
         queue.warn = warn

@@ -26,7 +26,7 @@ from p2pledger.cli.trading.contract_files import (
     values_of,
 )
 from p2pledger.cli.trading.contract_texts import DocumentOption, WriteTextOption, with_text
-from p2pledger.cli.trading.market import send_operation
+from p2pledger.cli.trading.market import AllRegistersOption, send_operation
 from p2pledger.client.api.preparing.references import resolve_identifier
 
 if TYPE_CHECKING:
@@ -148,6 +148,7 @@ def service(
     *,
     sending: Sending,
     accept_risk: AcceptRiskOption = False,
+    all_registers: AllRegistersOption = False,
 ) -> None:
     """Let the ledger service a bond, with the terms in a file: coupons, instalments and redemption.
 
@@ -155,7 +156,7 @@ def service(
     New terms for a serviced bond keep the options that are not given.
 
     \b
-    Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100
+    Example: p2pledger contract service bond.json --asset CND100000017@CSDC --by CCDC --per 100 --all-registers
     """
     import json
 
@@ -165,7 +166,7 @@ def service(
     if publishers:
         fields["publishers"] = json.dumps(list(filter(None, publishers)))
     with risk_scope(accept_risk):
-        send_operation("service-bond", fields, None, **asdict(sending))
+        send_operation("service-bond", fields, None, **asdict(sending), all_registers=all_registers)
 
 
 @list_command

@@ -100,6 +100,10 @@ PublishNamesOption = Annotated[
     bool, typer.Option("--publish-names", help="Name the keys after their cards. Names stay in the blocks for ever.")
 ]
 
+AllRegistersOption = Annotated[
+    bool, typer.Option("--all-registers", help="Do the same in the security's other registers, in one transaction.")
+]
+
 SignOption = Annotated[
     list[str] | None,
     typer.Option("--sign", metavar="NAME", help="A signer; may be repeated. By default all required signers."),
@@ -145,6 +149,7 @@ def operation_command(operation: str) -> Any:
         off: bool = False,
         accept_risk: bool = False,
         publish_names: bool = False,
+        all_registers: bool = False,
         **given: Any,
     ) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
@@ -173,6 +178,7 @@ def operation_command(operation: str) -> Any:
                     **asdict(sending),
                     amend=amend,
                     held_keys=held_keys,
+                    all_registers=all_registers,
                     request_fields=_IN_EVERY_REQUEST,
                 )
         except InvalidInput as error:
@@ -202,6 +208,7 @@ def operation_command(operation: str) -> Any:
     for extra, switch, applies in (
         ("accept_risk", AcceptRiskOption, has_risk),
         ("publish_names", PublishNamesOption, operation == "set_policy"),
+        ("all_registers", AllRegistersOption, operation in ("announce_action", "announce_reorganisation")),
     ):
         if applies:
             parameters.append(
@@ -316,12 +323,14 @@ def send_operation(
     first_terms: Mapping[str, str] | None = None,
     held_keys: Collection[bytes] = (),
     request_fields: Mapping[str, object] | None = None,
+    all_registers: bool = False,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft.
 
     ``amend`` completes it. ``first_terms`` are the command's own defaults, unless the operation amends a record.
     ``held_keys`` are those of a new policy's keys whose files are known to exist elsewhere on this machine.
     ``request_fields`` join ``texts`` in the digest by which the ledger recognises a repeat.
+    With ``all_registers``, the transaction also has the announcement for the security's other registers.
     """
     import time
     from dataclasses import replace
@@ -352,35 +361,47 @@ def send_operation(
 
     cluster = ClusterState.load(directory)
     now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
-    written, request = texts, request_digest([(name, {**texts, **(request_fields or {})})])
+    scope = {"all_registers": "on"} if all_registers else {}
+    written, request = texts, request_digest([(name, {**texts, **(request_fields or {}), **scope})])
     texts, zone = with_offsets(name, with_expiry(texts, now_ms), now_ms)
     if zone:
         echo(zone)
     remote = RemoteNetwork(directory)
     asker = remote.member_if_local(sign[0]) if sign else ""
 
-    async def asked_for(client: Client) -> tuple[Operation, Names]:
-        names = await known_names(client, remote, name, texts)
-        if names_booking(name, texts):
-            from p2pledger.client.api.preparing.affirming import build_affirmation
-
-            return await build_affirmation(client, names, texts), names
-        given, names = await expand_references(client, names, name, texts, held_keys)
+    async def parse(client: Client, fields: Mapping[str, str]) -> tuple[Operation, Names]:
+        names = await known_names(client, remote, name, fields)
+        given, names = await expand_references(client, names, name, fields, held_keys)
         units, salt = replace(names, whole_units=True), os.urandom(16)
         if (kind := operation_kind(name)).amends:
             operation = await build_amendment(client, kind, given, units, salt, first_terms=first_terms or {})
         else:
             operation = parse_with_defaults(name, given, lambda fields: parse_operation(name, fields, units, salt))
-        operation = await SideDefaults().apply(client, operation, texts)
-        if amend:
-            operation = await amend(client, operation)
-        [operation] = await with_confirmed_terms(client, [operation], [texts])
-        [operation] = await with_expected_terms(client, [operation], is_draft=for_approval or draft is not None)
-        await warn_of_rivals(client, [operation], warn)
-        return operation, names
+        operation = await SideDefaults().apply(client, operation, fields)
+        return await amend(client, operation) if amend else operation, names
+
+    async def asked_for(client: Client) -> tuple[list[Operation], Names]:
+        if names_booking(name, texts):
+            from p2pledger.client.api.preparing.affirming import build_affirmation
+
+            names = await known_names(client, remote, name, texts)
+            return [await build_affirmation(client, names, texts)], names
+        first, names = await parse(client, texts)
+        operations = [first]
+        if all_registers:
+            from p2pledger.client.api.checks.registers import for_other_registers
+
+            async def parse_other(fields: Mapping[str, str]) -> Operation:
+                return (await parse(client, fields))[0]
+
+            operations += await for_other_registers(client, first, texts, parse_other)
+        operations = await with_confirmed_terms(client, operations, [texts] * len(operations))
+        operations = await with_expected_terms(client, operations, is_draft=for_approval or draft is not None)
+        await warn_of_rivals(client, operations, warn)
+        return operations, names
 
     async def build(client: Client) -> list[list[Operation]]:
-        return [[(await asked_for(client))[0]]]
+        return [(await asked_for(client))[0]]
 
     if for_approval:
         if sign:
@@ -391,9 +412,9 @@ def send_operation(
 
         async def leave(path: Path) -> Draft:
             async with remote.connect(asker, node) as client:
-                operation, names = await asked_for(client)
+                operations, names = await asked_for(client)
                 payer = account_named_by(names, sign[0]) if sign else b""
-                return await write_draft(client, [operation], names, path, payer, max_fee, once)
+                return await write_draft(client, operations, names, path, payer, max_fee, once)
 
         print_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return
@@ -401,23 +422,25 @@ def send_operation(
     async def run() -> tuple[str, Ending, str, TradingOrderLine | None]:
         async with remote.connect(asker, node) as client:
             try:
-                operation, names = await asked_for(client)
+                operations, names = await asked_for(client)
                 override = "write a --draft and send it with 'draft send --accept-risk'"
-                confirm(await upgrade_risks(client, [operation], warn), is_accepted=simulate, override=override)
-                payer, keypairs = await _signing(client, remote, operation, names, sign)
-                await require_deliverable(client, [operation], keypairs)
+                confirm(await upgrade_risks(client, operations, warn), is_accepted=simulate, override=override)
+                payer, keypairs = await _signing(client, remote, operations, names, sign)
+                await require_deliverable(client, operations, keypairs)
                 if not simulate:
-                    await confirm_claims(client, [operation])
+                    await confirm_claims(client, operations)
             except InvalidInput:
                 if repeat := await find_repeated(
                     client, remote, once, request, sign[0] if sign else texts.get("by", "")
                 ):
                     return "", repeat, "", None
                 raise
-            transaction = await client.draft((operation,), payer, max_fee=max_fee)
+            transaction = await client.draft(tuple(operations), payer, max_fee=max_fee)
             if once:
-                transaction = await with_key(client, transaction, once, request, content_digest([operation], [written]))
+                content = content_digest(operations, [written] * len(operations))
+                transaction = await with_key(client, transaction, once, request, content)
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)
+            operation = operations[0]
             return (
                 "" if ending.code else created_record_id(operation),
                 await _with_first_instruction(client, operation, ending),
@@ -484,7 +507,7 @@ async def _order_after(client: Client, operation: Operation, ending: Ending) -> 
 
 
 async def _signing(
-    client: Client, remote: RemoteNetwork, operation: Operation, names: Names, sign: Sequence[str] | None
+    client: Client, remote: RemoteNetwork, operations: Sequence[Operation], names: Names, sign: Sequence[str] | None
 ) -> tuple[bytes, list[Keypair]]:
     """Return the fee payer and the signing keys: the named ones, or else the local keys of all required signers."""
     from p2pledger.client.api.ledger_base import find_payer_and_keys
@@ -494,13 +517,13 @@ async def _signing(
     if sign:
         return remote.consortium.account(sign[0]), await remote.keypairs(client, sign)
     try:
-        return await find_payer_and_keys(client, (operation,), keys.values(), names)
+        return await find_payer_and_keys(client, tuple(operations), keys.values(), names)
     except InvalidInput as error:
         if error.code == "no_key" and "--for-approval" not in error.hint:
             error.where, error.hint = (
                 str(remote.directory / "keys"),
                 "Write a draft for it to sign with --draft FILE. If the key is yours, put its file there",
             )
-        elif error.code == "no_signers" and not isinstance(operation, FulfilEscrow):
+        elif error.code == "no_signers" and not isinstance(operations[0], FulfilEscrow):
             error.hint += ", or name who signs with --sign"
         raise

@@ -47,8 +47,14 @@ from p2pledger.client.api.reading.frozen import fetch_frozen
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.reading.shared_reads import ReadAhead, ReadRequest
 from p2pledger.client.api.sending.deliveries import FEE_QUERY, TransactionIntent
-from p2pledger.client.api.sending.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
-from p2pledger.client.api.sending.key_routes import find_conflicts, may_have_unheld_keys
+from p2pledger.client.api.sending.idempotency import (
+    content_digest,
+    fetch_key_uses,
+    find_first_of_call,
+    outcomes_of,
+    request_digest,
+)
+from p2pledger.client.api.sending.key_routes import find_conflicts, may_have_unheld_keys, require_not_held
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -346,11 +352,14 @@ class LedgerBase:
     async def find_outcome(self, who: str, once: str) -> Outcome | None:
         """Return the first recent success with an idempotency key. ``who`` is its fee payer: the first signer.
 
-        None means unknown, never unpaid: the transaction may be pending, or its key may have expired.
+        None means unknown, never unpaid: the transaction may be pending, or its key may have expired. Raises
+        InvalidInput ``other_route``, which names it, if a draft or an approval request has the key.
         """
         account = await self._resolve_party(who)
         at_ms, _ = await self._read_with_retry(self.client.signing_clock.signing_times)
-        return next(iter(await self._read_with_retry(partial(find_outcomes, self.client, account, once, at_ms))), None)
+        uses = await self._read_with_retry(partial(fetch_key_uses, self.client, account, once, at_ms))
+        require_not_held(once, uses)
+        return next(iter(outcomes_of(uses)), None)
 
     async def _prepare_plain(
         self,

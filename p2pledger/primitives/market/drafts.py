@@ -23,6 +23,8 @@ MAX_DRAFT_BYTES: Final = 32_768
 """The maximum total size of a draft's operations."""
 STAMP_LIFETIME_DAYS: Final = 60
 """How long a stamped draft can settle: a month in which to post it, and the longest deadline of a posting."""
+REFERENCE_KEY_PREFIX: Final = b"ref:"
+"""Begins the salt of a stamp whose key follows from a payment's reference. No direct call has such a key."""
 
 
 def encode_operations(operations: Iterable[Operation]) -> tuple[bytes, ...]:
@@ -138,8 +140,13 @@ class StampDraft(Operation):
 
     @property
     def expires_ms(self) -> int:
-        """The last moment at which the draft can settle."""
+        """The last moment at which the draft can settle. With ``has_chosen_key``, the key's lifetime limits it too."""
         return self.made_ms + STAMP_LIFETIME_DAYS * DAY_MS
+
+    @property
+    def has_chosen_key(self) -> bool:
+        """Whether its author gave the draft an idempotency key, which a direct call may have too."""
+        return bool(self.by) and not self.salt.startswith(REFERENCE_KEY_PREFIX)
 
 
 def without_stamp(operations: Iterable[Operation]) -> tuple[Operation, ...]:

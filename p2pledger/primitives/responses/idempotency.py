@@ -25,8 +25,11 @@ class KeyUse:
 class KeyUses:
     """The recent uses of an idempotency key, the earliest first. Without a line the outcome is unknown, not unpaid.
 
-    ``is_enforced`` is false before rules version 7.
+    ``is_enforced`` is false before rules version 7. ``held_by_draft`` is the transaction of a settled draft that has
+    used the key, and ``held_by_request`` the approval request that has it. Both are in hexadecimal, or empty.
     """
 
     is_enforced: bool
     lines: tuple[KeyUse, ...]
+    held_by_draft: str = ""
+    held_by_request: str = ""

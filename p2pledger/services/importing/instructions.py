@@ -399,6 +399,8 @@ class Search:
         self, trade: ImportedTrade, queries: Queries, found: InstructionStatement, version: int | None
     ) -> Booking:
         line, delivery, payment = found.line, found.legs[0], found.legs[-1]
+        if not trade.calendar and found.calendar == self._market.register_calendar(trade.asset).name:
+            trade = trade._replace(calendar=found.calendar)  # A row that states no calendar agrees with its market's.
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
         if not is_same:
             await self._market.look_up([found.legs[0].giver, found.legs[0].taker])

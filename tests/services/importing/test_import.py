@@ -313,6 +313,15 @@ def open_market(ledger: sync.Ledger, **netting: str) -> None:
             ledger.do("join_market", account=party, market="X", money="CNY@ICBC", cap=cap).check()
 
 
+def test_a_row_without_a_calendar_agrees_with_a_trade_in_the_calendar_of_its_register(desk: Desk) -> None:
+    desk.run().check()
+    with desk.ledger() as ledger:
+        open_market(ledger)
+    desk.run(trades=[trade("1", days=5, calendar="X")]).check()
+    assert desk.run(trades=[trade("1", days=5)]).check().tables["trades"] == Counts(present=1)
+    assert places(desk.run(trades=[trade("1", days=5, amount="51.00")])) == [("trades", 2, "amount")]
+
+
 @pytest.mark.slow
 def test_cash_that_waits_for_its_netting_cycle_is_no_break(desk: Desk) -> None:
     desk.next_morning()

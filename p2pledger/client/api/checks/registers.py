@@ -1,12 +1,15 @@
 """Refuses a corporate action that the other registers of its security lack, or have on other terms.
 
 Each register pays and converts its own holders, so nothing on the ledger keeps their announcements alike.
+``for_other_registers`` makes the announcements that go into one transaction with the first.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from fractions import Fraction
+from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 from p2pledger.client.api.checks.open_actions import Action, decode_terms, fetch_open_actions
@@ -15,6 +18,7 @@ from p2pledger.client.api.preparing.amendments import fetch_all_terms
 from p2pledger.client.api.preparing.names import all_decimals
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.schema.amendments import encode_terms, term_fields
@@ -29,7 +33,37 @@ _OWN_TO_A_REGISTER: Final = ("TENDER", "PARTIAL_CALL")
 _CHANGE_THE_UNIT: Final = ("SPLIT", "STOCK_DIVIDEND")
 _INSTRUMENT_BYTES: Final = 12
 _MAX_REGISTERS: Final = 256
-_REMEDY: Final = "Send it for all registers in one transaction, or accept the risk and send the others next"
+_SECURITY: Final = re.compile(r"\b([A-Z]{2}[A-Z0-9]{9}[0-9])@\w+", re.IGNORECASE)
+_REMEDY: Final = "Send it for all registers in one transaction: with --all-registers, or with all_of in Python"
+
+
+async def for_other_registers(
+    client: Client,
+    first: Operation,
+    fields: Mapping[str, str],
+    build: Callable[[Mapping[str, str]], Awaitable[Operation]],
+) -> list[Operation]:
+    """Return an announcement, which ``build`` has made from ``fields``, for each other register that needs it.
+
+    If the issuer pays in the first register, each register's issuer pays in its own. Holders get new securities in
+    their own register, and money in the same asset everywhere.
+    """
+    assert isinstance(first, Action | ServiceBond)
+    kind = "" if isinstance(first, ServiceBond) else first.kind.name
+    if kind in _OWN_TO_A_REGISTER:
+        raise InvalidInput("a tender or a partial call concerns one register", code="usage")
+    issuers = {each.asset: each.issuer for each in await _fetch_registers(client, first.asset)}
+    made = []
+    for other in await _fetch_siblings(client, first.asset, with_empty=kind in _CHANGE_THE_UNIT):
+        payer = other.issuer if first.by == issuers.get(first.asset) else first.by
+        own = {"asset": asset_text(other.asset), "by": payer.hex()}
+        if "salt" in fields and not isinstance(first, ServiceBond):  # The payer and the salt identify an action.
+            own["salt"] = sha256(first.salt + other.asset).digest()[: len(first.salt)].hex()
+        register = own["asset"].partition("@")[2]
+        for name in fields.keys() & {"money", "outturns"}:
+            own[name] = _SECURITY.sub(rf"\1@{register}", fields[name])
+        made.append(await build({**fields, **own}))
+    return made
 
 
 async def confirm_action(client: Client, action: Action, together: Sequence[Operation]) -> None:
@@ -89,10 +123,14 @@ def kind_text(action: Action) -> str:
 
 async def _fetch_siblings(client: Client, asset: bytes, *, with_empty: bool) -> list[AssetLine]:
     """Return the same security in the other registers."""
+    same = await _fetch_registers(client, asset)
+    return [each for each in same if each.asset != asset and (with_empty or each.issued > each.redeemed)]
+
+
+async def _fetch_registers(client: Client, asset: bytes) -> list[AssetLine]:
     instrument = asset[:_INSTRUMENT_BYTES]
     lines = (await client.assets(after=instrument + bytes(4), limit=_MAX_REGISTERS)).lines
-    same = [each for each in lines if each.asset.startswith(instrument) and each.kind == AssetKind.SECURITY]
-    return [each for each in same if each.asset != asset and (with_empty or each.issued > each.redeemed)]
+    return [each for each in lines if each.asset.startswith(instrument) and each.kind == AssetKind.SECURITY]
 
 
 def _proceeds(action: Action, decimals: Mapping[bytes, int]) -> object:

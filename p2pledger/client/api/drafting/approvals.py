@@ -67,6 +67,7 @@ from p2pledger.primitives.market.drafts import (
     SignDraft,
     StampDraft,
     encode_operations,
+    without_stamp,
 )
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.names import opened_account_id
@@ -212,11 +213,13 @@ class ApprovalQueue:
         who: str = "",
         draft_ids: Sequence[bytes] = (),
         separate: bool = False,
+        is_key_automatic: bool = False,
     ) -> ApprovalRequest:
         """Request approval for the first signer of which a key is local. A step that needs others posts a draft.
 
         ``content`` identifies the call for ``once``. The default is a digest of the operations. ``who`` names the
         only signer to consider. ``draft_ids`` has the ID of each step that comes from a draft, and else is empty there.
+        ``is_key_automatic`` means that ``once`` only recognises an interrupted command, and names no payment.
         """
         if any(isinstance(x, FulfilEscrow) and x.preimage for each in transactions for x in with_drafts_expanded(each)):
             what = "a request would publish the hash lock's secret before it claims the escrow"
@@ -247,6 +250,8 @@ class ApprovalQueue:
         first = await self._find_first(by, salt) if once else b""
         if once and not first:
             await self._read(partial(require_not_sent, self.client, by, once))
+        if len(steps) == 1 and not (first or separate) and (is_key_automatic or not once):
+            await self._require_no_equal(by, transactions[0])
         for operations in () if first or separate else transactions:
             await self._read(partial(require_no_unattributed, self.client, operations, by))
         for operations in () if first else transactions:
@@ -255,6 +260,21 @@ class ApprovalQueue:
         unique = {draft[:16] for draft in draft_ids}
         key = await self._key_to_hold(once, transactions)
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique, key))
+
+    async def _require_no_equal(self, by: bytes, operations: Sequence[Operation]) -> None:
+        """Raise InvalidInput ``already_booked`` if an account has an open request for these operations alone."""
+        wanted = digest_of(without_stamp(operations))
+        for line in (await self.for_party(by)).lines:
+            if line.by != by or line.step_count != 1 or line.status not in ("waiting", "approved"):
+                continue
+            for step in (await self.fetch_steps(line.id)).lines:
+                if digest_of(without_stamp(operations_of(step))) == wanted:
+                    raise InvalidInput(
+                        f"an equal request is {line.status}, as {line.id.hex()}",
+                        why="both could be approved",
+                        hint="Approve or reject that one. Give a further payment its own key, with --once",
+                        code="already_booked",
+                    )
 
     async def _key_to_hold(self, once: str, transactions: Sequence[Sequence[Operation]]) -> bytes:
         """Return the digest of a request's key, unless the rules lack held keys, or one of its drafts needs the key."""

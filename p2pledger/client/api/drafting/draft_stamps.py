@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.clocks import read_node_clock
-from p2pledger.client.api.sending.key_routes import find_requests
+from p2pledger.client.api.sending.key_routes import find_requests, require_not_sent
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
@@ -20,7 +20,7 @@ from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
-from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, STAMP_LIFETIME_DAYS, StampDraft
+from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, REFERENCE_KEY_PREFIX, STAMP_LIFETIME_DAYS, StampDraft
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.schema.schemas import Operation
@@ -52,7 +52,8 @@ async def with_stamp(
 ) -> Sequence[Operation]:
     """Return a draft's operations with a new stamp, if they need one and the rules have stamps.
 
-    ``once`` is an idempotency key of ``payer``. Raises InvalidInput if no stamp can carry it.
+    ``once`` is an idempotency key of ``payer``. Raises InvalidInput if no stamp can carry it, or a direct call
+    has used it.
     """
     if not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
         if once:
@@ -65,16 +66,22 @@ async def with_stamp(
             raise InvalidInput("a draft's key needs rules version 10", why=why, hint=hint, code="not_in_force")
         return operations
     if not once:
-        once, payer = _default_key(operations, clock.time_ms)
-    return *operations, StampDraft(key_digest(once) if once else os.urandom(16), clock.time_ms, payer)
+        return *operations, _stamp_without_key(operations, clock.time_ms)
+    try:  # The ledger may forget an earlier direct call while the draft is still valid.
+        await require_not_sent(client, payer, once)
+    except RequestFailed as error:
+        if error.code != "not_entitled":
+            raise
+    return *operations, StampDraft(key_digest(once), clock.time_ms, payer)
 
 
-def _default_key(operations: Sequence[Operation], now_ms: int) -> tuple[str, bytes]:
-    """Return the key and the payer of a payment with a reference. A standing reference recurs, so the day counts."""
+def _stamp_without_key(operations: Sequence[Operation], now_ms: int) -> StampDraft:
+    """Return a stamp, with a derived key if a payment has a reference. A reference may recur, so the day counts."""
     for each in operations:
         if isinstance(each, Transfer) and each.reference:
-            return f"{digest_of(operations).hex()} {now_ms // DAY_MS}", each.source
-    return "", b""
+            digest = key_digest(f"{digest_of(operations).hex()} {now_ms // DAY_MS}")
+            return StampDraft(REFERENCE_KEY_PREFIX + digest[len(REFERENCE_KEY_PREFIX) :], now_ms, each.source)
+    return StampDraft(os.urandom(16), now_ms)
 
 
 async def require_usable(client: Client, draft: Draft, route: Route) -> None:

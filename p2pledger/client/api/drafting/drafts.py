@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.engine.storage.files import write_output
+from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -36,7 +37,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Amount, Reference
 from p2pledger.primitives.schema.schemas import Operation, operation_name
-from p2pledger.primitives.text.dates import time_text
+from p2pledger.primitives.text.dates import DAY_MS, time_text
 from p2pledger.primitives.text.display import escape_invisible, html_table
 
 MAX_DRAFT_BYTES: Final = 262_144
@@ -283,6 +284,9 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
             if operation.by:
                 owner = escape_invisible(names.display_name(operation.by))
                 rows.append(("once", f"uses up the idempotency key {operation.salt.hex()} of {owner}"))
+            if operation.has_chosen_key:
+                until = time_text(operation.made_ms + DEFAULT_IDEMPOTENCY_DAYS * DAY_MS)
+                rows.append(("settle before", f"{until}, unless this network's keys have another lifetime"))
             continue
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
         rows += [(f"   {field}", stated) for field, stated in field_rows(_display_fields(operation, names))]

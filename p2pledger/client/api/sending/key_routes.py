@@ -17,6 +17,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList
+from p2pledger.primitives.responses.idempotency import KeyUses
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -60,12 +61,20 @@ def may_have_unheld_keys(client: Client) -> bool:
 
 
 async def require_not_sent(client: Client, account: bytes, key: str) -> None:
-    """Raise InvalidInput ``other_route`` if an account has sent a direct call with the key of its new request."""
+    """Raise InvalidInput ``other_route`` if an account has sent a direct call with this key."""
     if (sent := client.find_signed(key)) and sent.payer == account and sent.outcome is None:
         raise _other_route_error(key, f"transaction {sent.id.hex()}, which may still settle")
     at_ms, _ = await client.signing_clock.signing_times()
     for first in await find_outcomes(client, account, key, at_ms):
         raise _other_route_error(key, f"transaction {first.id.hex()}, which has settled")
+
+
+def require_not_held(key: str, uses: KeyUses) -> None:
+    """Raise InvalidInput ``other_route`` if a draft or an approval request has a key."""
+    if uses.held_by_draft:
+        raise _other_route_error(key, f"a draft, which has settled as transaction {uses.held_by_draft}")
+    if uses.held_by_request:
+        raise _other_route_error(key, f"the approval request {uses.held_by_request}")
 
 
 def _other_route_error(key: str, use: str) -> InvalidInput:

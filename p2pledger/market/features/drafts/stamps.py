@@ -5,7 +5,8 @@ transactions, but all end with the draft's operations, and the last of those is 
 draft by the hash of its operations. Nobody can use up that hash without the signatures that the operations need.
 
 Two drafts that were prepared separately have different stamps. If they have the same idempotency key, the first to
-settle holds it until the other has expired (``idempotency/rules.py``).
+settle holds it until the other has expired (``idempotency/rules.py``). The ledger forgets a direct call's key after
+the key's lifetime, so a draft with a key of its author's choice lasts no longer than that.
 
 The stamp comes last so that it sees every asset that the operations have read. A rule must read an asset before it
 relies on a quantity of it (``conditions/reorganisations.py``), so these are all whose reorganisation could matter.
@@ -56,7 +57,8 @@ class StampDraftRule:
     signed by   by, if it is given
     needs       the last place in a transaction with other operations; a draft that has not settled by any route; a
                 date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
-                operations use; with by, an unused idempotency key
+                operations use; with by, an unused idempotency key, and a date within the key's lifetime unless the salt
+                begins with "ref:"
     changes     the draft has settled, and holds the key; the record's deletion is scheduled
     refuses     (already_done), bad_draft, draft_ended, key_reused
     """
@@ -73,6 +75,8 @@ class StampDraftRule:
             raise Refused(Reason.BAD_DRAFT, "the draft is dated in the future")
         if operation.expires_ms < block.time_ms:
             raise Refused(Reason.DRAFT_ENDED, f"it was made more than {STAMP_LIFETIME_DAYS} days ago")
+        if operation.has_chosen_key and operation.made_ms + lifetime_ms(books, block) <= block.time_ms:
+            raise Refused(Reason.DRAFT_ENDED, "its idempotency key has expired, so a direct call may have paid it")
         for asset in sorted(books.assets_read()):
             _, reorganised_ms = find_last_reorganisation(books, asset)
             if operation.made_ms < reorganised_ms:

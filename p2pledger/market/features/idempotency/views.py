@@ -6,11 +6,19 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.features.idempotency.rules import UsedKey, drop_expired, find_first, live_periods, read_uses
+from p2pledger.market.features.idempotency.rules import (
+    HeldKey,
+    UsedKey,
+    drop_expired,
+    find_first,
+    live_periods,
+    read_uses,
+)
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
 
 _MAX_ACCOUNTS: Final = 16
@@ -49,7 +57,12 @@ def _find_uses(read: Reading, fields: Fields, at_ms: int) -> KeyUses:
         for payer, row in found
         if row.transaction == named or read.scope.may_read(payer)
     ]
-    return KeyUses(read.block.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
+    uses = KeyUses(read.block.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
+    if request or not (held := read.books.row(HeldKey, HeldKey.key_of(read.books, account, key))):
+        return uses
+    if held.is_request:
+        return replace(uses, held_by_request=held.holder.hex())
+    return replace(uses, held_by_draft=held.holder.hex())
 
 
 def _live_uses(read: Reading, at_ms: int, *prefix: bytes) -> list[UsedKey]:

@@ -9,7 +9,7 @@ from p2pledger.market.features.idempotency.rules import HeldKey
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
-from p2pledger.primitives.market.drafts import StampDraft
+from p2pledger.primitives.market.drafts import REFERENCE_KEY_PREFIX, StampDraft
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.drafts.drafts import posting
@@ -100,11 +100,29 @@ def test_of_a_draft_and_any_other_route_only_the_first_counts(route, step):
     assert titles(world, *both[::step]) == ["ok", "key_reused"]
 
 
+def referenced_draft(world, age_ms=0):
+    return [PAYMENT, StampDraft(REFERENCE_KEY_PREFIX + bytes(12), world.now_ms - age_ms, ALICE)]
+
+
+@pytest.mark.parametrize(("days", "reason"), [(4, "key_reused"), (6, "draft_ended"), (59, "draft_ended")])
+def test_a_draft_does_not_outlive_the_key_of_a_direct_call(days, reason):
+    world = founded()
+    waiting = draft(world)
+    assert titles(world, direct(world)) == ["ok"]
+    world.pass_days(days)
+    assert titles(world, world.signed(waiting, "alice")) == [reason]
+
+
+def test_a_draft_with_a_key_settles_within_the_lifetime_of_the_key():
+    world = founded()
+    world.do(draft(world, age_ms=4 * DAY_MS), "alice")
+
+
 def test_a_draft_holds_its_key_until_its_twins_have_expired():
     world = founded()
-    world.do(draft(world, age_ms=59 * DAY_MS), "alice")
+    world.do(referenced_draft(world, age_ms=59 * DAY_MS), "alice")
     world.pass_days(4)
-    twin = draft(world)
+    twin = referenced_draft(world)
     world.pass_days(59)
     world.refuse("key_reused", twin, "alice")
     world.pass_days(3)
