@@ -123,7 +123,9 @@ def call_costs_us() -> dict[str, float]:
     with tempfile.TemporaryDirectory() as folder:
         for rows in 1_000_000, 1_000:
             (path := Path(folder, f"{rows}.py")).write_text(source + _FILLED.format(rows=rows))
-            sandboxes[rows] = Sandbox(["alice"], {"EUR@BANK": 10**9}, application=f"{path}:Filled")
+            sandboxes[rows] = Sandbox(
+                ["alice"], {"EUR@BANK": 10**9}, application=f"{path}:Filled", check_determinism=False
+            )
     costs_us: dict[int, list[float]] = {rows: [] for rows in sandboxes}
     for _ in range(9):
         for rows, filled in sandboxes.items():

@@ -68,7 +68,7 @@ def p2pledger_sandbox(p2pledger_options: Mapping[str, Any]) -> Iterator[Sandbox]
         for name in ("application", "callers", "holdings", "overrides")
         if name in p2pledger_options
     }
-    with closing(Sandbox(members, check_determinism=True, **shared)) as sandbox:
+    with closing(Sandbox(members, **shared)) as sandbox:
         yield sandbox
 
 

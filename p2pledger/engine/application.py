@@ -203,6 +203,19 @@ class Application(Protocol[AccessT]):
         A node asks only if its genesis names a user's application.
         """
 
+    def explain_divergence(
+        self,
+        parent: core.Version | None,
+        batches: Sequence[core.Columns],
+        header: Header,
+        spec: Chainspec,
+        outcome: Outcome,
+    ) -> str:
+        """Describe a block whose result differs on other nodes. It may execute the block again, if it has ``parent``.
+
+        A node asks only if its genesis names a user's application.
+        """
+
     def runs_programs(self, batch: core.Columns) -> bool:
         """Return whether a batch runs users' code, whose time cannot be estimated."""
 

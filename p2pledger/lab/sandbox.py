@@ -86,7 +86,8 @@ class Sandbox(Chain):
 
     ``application`` and ``callers`` are as in ``Cluster``. A block that breaks an invariant raises InvariantBroken.
     One in which a wake-up raises an exception other than Reject raises P2PLedgerError ``wake_up_failed``.
-    With ``check_determinism`` a second process executes each block too, and a difference raises Nondeterministic.
+    A second process executes each block of an application too, and a difference raises Nondeterministic.
+    ``check_determinism=False`` turns that off.
     """
 
     def __init__(
@@ -99,11 +100,11 @@ class Sandbox(Chain):
         seed: int = 0,
         application: ApplicationSource | None = None,
         callers: str = "",
-        check_determinism: bool = False,
+        check_determinism: bool = True,
     ) -> None:
         holdings, code = holdings or {}, None if application is None else read_application(application)
-        if code is None and (callers or check_determinism):
-            raise InvalidInput("callers and check_determinism need an application", code="usage")
+        if code is None and callers:
+            raise InvalidInput("callers needs an application", code="usage")
         if isinstance(accounts, str) or _ISSUER in (names := list(map(convert_text, accounts))):
             raise InvalidInput(f"accounts must be a list of names other than {_ISSUER!r}", code="usage")
         seed = convert_integer(seed)
@@ -129,7 +130,7 @@ class Sandbox(Chain):
         )
         refuse_founding(genesis.check().rules)
         super().__init__(genesis, node_key, application=code)
-        self._twin = Twin() if check_determinism else None
+        self._twin = Twin() if code and check_determinism else None
         if code is not None:
             if self._twin is not None:
                 self._twin.begin(genesis, code, self.state)
@@ -197,7 +198,7 @@ class Sandbox(Chain):
         return other
 
     def close(self) -> None:
-        """End the second process of ``check_determinism``. It also ends with the sandbox."""
+        """Stop checking determinism, and free the second process's copy of the state."""
         if self._twin is not None:
             self._twin.close()
             self._twin = None

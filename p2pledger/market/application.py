@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.execution.divergence import explain_divergence
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.execution.trials import try_calls
@@ -73,6 +74,7 @@ class _Market:
     try_transactions = staticmethod(try_calls)
     find_obstacle = staticmethod(environment.find_obstacle)
     explain_other_result = staticmethod(environment.explain_other_result)
+    explain_divergence = staticmethod(explain_divergence)
     next_task_ms = staticmethod(next_work_ms)
     effort = staticmethod(queries.effort)
     prepare = staticmethod(queries.prepare)

@@ -12,6 +12,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.gas import GasBudget
+from p2pledger.market.steps import StepBudget
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -95,6 +96,7 @@ class BlockContext:
     """The cut-off time that this settlement task has missed because of a backlog; 0 if it has missed none."""
     matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
     gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
+    steps: StepBudget = field(default_factory=StepBudget, compare=False, repr=False)
     effort: WorkMeter = field(default_factory=WorkMeter, compare=False, repr=False)
     parent: core.Version | None = field(default=None, compare=False, repr=False)
     """The state before the block, while a block is executed."""

@@ -1,6 +1,7 @@
 """An application on real nodes: calls, trials, failures, state sync, upgrades and recovery."""
 
 import json
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -24,7 +25,7 @@ from tests.services.web.conftest import keypair
 pytestmark = pytest.mark.slow
 
 FRAGILE = """
-import os, time
+import os, threading
 from p2pledger.application import Application, Context, query, transaction
 
 class Fragile(Application):
@@ -126,12 +127,15 @@ def test_a_replacement_restarts_a_network_that_a_call_has_stopped(tmp_path):
 
 
 def test_a_validator_that_diverges_or_has_other_code_stops_and_says_so(tmp_path):
-    body = f"ctx.store['odd'] = os.path.exists(f'{tmp_path}/{{os.getpid()}}'); time.sleep(2 * ctx.store['odd'])"
+    body = f"ctx.store['odd'] = os.path.exists(f'{tmp_path}/{{os.getpid()}}'); "
+    body += "threading.Event().wait(2 * ctx.store['odd'])"
     with sync.Cluster(4, application=fragile(tmp_path / "code.py", body)) as cluster:
         ledger = cluster.ledger("alice", "node-1")
         (tmp_path / str(cluster.ps()[3].process.pid)).touch()
         ledger.call("work", by="alice")
         wait_for_log(cluster, "node-4", "may not be deterministic")
+        wait_for_log(cluster, "node-4", "1 of 'work'")
+        wait_for_log(cluster, "node-4", "the key ('odd',) is True")
         wait_for_log(cluster, "node-4", "slow_application")
         assert ledger.call("work", by="alice").value == 2
         cluster.stop("node-3")
@@ -139,6 +143,44 @@ def test_a_validator_that_diverges_or_has_other_code_stops_and_says_so(tmp_path)
         installed.write_text(installed.read_text() + "# edited\n")
         with pytest.raises(NodeFailed, match="which is not here"):
             cluster.restart("node-3")
+
+
+def test_validators_without_a_quorum_name_the_first_key_that_differs(tmp_path):
+    body = "threading.Event().wait(0.05); ctx.store['usage'] = f'{os.getpid()} {os.times()}'"
+    with sync.Cluster(2, application=fragile(tmp_path / "code.py", body)) as cluster:
+        with suppress(p2pledger.TimedOut):
+            cluster.ledger("alice").call("work", by="alice", timeout_s=5)
+        logs = cluster.log_path("node-1"), cluster.log_path("node-2")
+        wait_until(lambda: any("first difference: the key ('usage',)" in log.read_text() for log in logs), timeout_s=30)
+
+
+STUCK = """
+import difflib
+from p2pledger.application import Application, Context, query, transaction
+
+def compare(size):
+    return difflib.SequenceMatcher(None, "ab" * size, "ba" * size, autojunk=False).ratio() > 0.5
+
+class Stuck(Application):
+    @transaction
+    def check(self, ctx: Context, size: int) -> bool:
+        return compare(size)
+
+    @query
+    def is_similar(self, ctx: Context, size: int) -> bool:
+        return compare(size)
+"""
+
+
+def test_a_library_that_takes_hours_hangs_no_trial_and_no_query(tmp_path):
+    (path := tmp_path / "stuck.py").write_text(STUCK)
+    with sync.Cluster(1, application=f"{path}:Stuck") as cluster:
+        ledger = cluster.ledger("alice")
+        with pytest.raises(Refused, match="TookTooLong"):
+            ledger.call("check", by="alice", size=200_000, once="first")
+        with pytest.raises(p2pledger.P2PLedgerError, match="more than 2 s"):
+            ledger.query("is_similar", size=200_000)
+        assert ledger.call("check", by="alice", size=9).value is ledger.query("is_similar", size=9).value is True
 
 
 def test_the_commands_call_query_and_upgrade(tmp_path, p2pledger_process):

@@ -22,7 +22,7 @@ LAYERS = {
     " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__ server",
     "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
     " < directory rpc < gossip server",
-    "market": "gas securities < rule < holdings contracts < conditions containment < move reading < feature"
+    "market": "gas steps securities < rule < holdings contracts < conditions containment < move reading < feature"
     " < features < catalogue < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < contract_texts data pfmi < verification",
@@ -53,9 +53,11 @@ PURE = (
 """These use no clock, randomness or I/O, so the simulator and the server drive the same objects."""
 IMPURE = (
     "engine.network.transport engine.network.certificates market.index market.application"
-    " primitives.applications.native_stack"
+    " primitives.applications.native_stack primitives.applications.interruption primitives.applications.metering"
 )
-"""The exceptions within them. The last uses a thread only for its stack, while the caller waits."""
+"""The exceptions within them. ``native_stack`` uses a thread only for its stack, while the caller waits. Only a server
+causes an ``interruption``, and ``metering`` imports these modules only to recognise their objects.
+"""
 CLOCK_METHODS = frozenset({"now", "utcnow", "today", "timestamp", "fromtimestamp", "astimezone", "strftime"})
 """The parts of ``datetime`` that read the machine's clock, time zone or locale."""
 IMPURE_MODULES = frozenset(

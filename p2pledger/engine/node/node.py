@@ -69,6 +69,7 @@ from p2pledger.engine.node.voting import SimplexFamily
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, ReceiptsRecord, Record
 from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators
@@ -129,6 +130,7 @@ class Node:
         self.out = Outbox()
         self.clock = LedgerClock()
         self.recent_streams = RecentStreams(self.application, self.out, self.final_block)
+        self._explained_id = b""
         self.is_dirty = False
         """Whether an input has arrived since the last ``make_progress``."""
         self.inline_us = 0
@@ -636,6 +638,8 @@ class Node:
             if reason:
                 fields = (("height", block.height), ("view", block.header.view), ("reason", reason))
                 self.out.log("warning", "block_refused", *fields)
+                if reason == "foreign_state_root" and self.genesis.application:
+                    self._log_divergence(block.header.parent)
             else:
                 self.out.trace_block(Stage.CHECKED, block)
             self.step_engine(consensus.BlockChecked(block.header.view, block.id, not reason))
@@ -700,6 +704,23 @@ class Node:
             return False
         return not self._intake.has_work_besides(entry)
 
+    def explain_divergence(self, entry: Entry | None = None) -> str:
+        """Describe an executed block, by default the final one, on which a user's application has diverged."""
+        entry = entry or self.chain.root
+        assert entry.outcome is not None
+        limits, above = limits_of(self.parameters), self.chain.parent(entry)
+        stored = [read_if_intact(self.batch, digest) for digest in entry.block.digests]
+        batches = [core.scan_batch(data, self.genesis.network_id, limits) for data in stored if data is not None]
+        before = self.certified and self.certified[0] if entry is self.chain.root else above and above.outcome
+        parent = before.version if before and len(batches) == len(stored) else None
+        return self.application.explain_divergence(parent, batches, entry.block.header, self._spec, entry.outcome)
+
+    def _log_divergence(self, block_id: bytes) -> None:
+        """Explain a block's disputed result once. If no quorum agrees on it, no node stops, and the network waits."""
+        if block_id != self._explained_id and (entry := self.chain.get(block_id)) and entry.outcome is not None:
+            self._explained_id = block_id
+            self.out.log("error", "result_disputed", ("sentence", self.explain_divergence(entry)))
+
     def _execute(self, entry: Entry) -> None:
         self._record_first_seen(entry)
         block, header = entry.block, entry.block.header
@@ -712,7 +733,7 @@ class Node:
                 f"the state after height {parent.block.height} has root {here} here and {there} in a certified block"
             )
             if self.genesis.application:
-                sentence += ". The application may not be deterministic: see 'p2pledger docs start/applications'"
+                sentence += f": {self.explain_divergence(parent)}"
             self.out.put(Halt("foreign_state_root", sentence))
             entry.executing = True
             return

@@ -13,6 +13,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.family import FamilyHost
 from p2pledger.engine.node.mempool import CheckedTransactions
+from p2pledger.primitives.reasons import Reason
 
 Refusals = Mapping[bytes, TrialRefusal]
 """The refusals of a trial, by the bytes of their transactions."""
@@ -20,6 +21,8 @@ MAX_TRIALS: Final = 32
 """How many transactions of one check are tried. A node runs one check at a time."""
 MAX_PENDING: Final = 256
 """A node with more pending transactions is busy, and tries none."""
+_BUSY_MS: Final = 1_000
+"""For so long after a block has deferred a transaction, a node is busy too: trials would double the heaviest work."""
 _LOG_INTERVAL_MS: Final = 1_000
 
 
@@ -29,7 +32,7 @@ class Trials:
     def __init__(self, host: FamilyHost, application: Application[Any]) -> None:
         self._host, self._application = host, application
         self._spec = Chainspec.of(host.genesis)
-        self._next_log_ms = 0
+        self._next_log_ms = self._busy_until_ms = 0
 
     def prepare(
         self, tip: Entry, rules_version: int, pending: Collection[bytes]
@@ -40,6 +43,10 @@ class Trials:
         and if none of the ``pending`` transactions names its signer.
         """
         host, root, earlier = self._host, self._host.chain.root, tuple(pending)
+        if pending and root.outcome is not None and Reason.BLOCK_FULL in root.outcome.codes[1::4]:
+            self._busy_until_ms = host.out.now_ms + _BUSY_MS
+        if host.out.now_ms < self._busy_until_ms:
+            return lambda _: {}
         states = [
             (entry.outcome.version, entry.block.height + 1, host.clock.time_ms(entry, host.out.now_ms))
             for entry in ((root,) if tip is root else (root, tip))

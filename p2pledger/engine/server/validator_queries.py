@@ -214,10 +214,15 @@ class ContactExchange:
         # Under work and stake the founders have no say over other nodes.
         has_say = self._peer.genesis.engine in QUORUM_ENGINES
         if has_say and sum(seat.weight for seat in seats) > max_faulty_weight(validators.total_weight):
+            why = "its files were changed, or its software or hardware is at fault"
+            hint = "Move chain.db* and snapshots away, and keep them until the node has synced again from its peers"
+            if self._peer.genesis.application:
+                why = self._peer.node.explain_divergence()
+                hint = f"Look for files or settings that the application reads. If there are none: {hint}"
             raise NodeStopped(
                 f"the state of this node differs from that of {', '.join(sorted(seat.name for seat in seats))}",
                 where=str(self._config.directory),
-                why="its files were changed, or its software or hardware is at fault",
-                hint="Move chain.db* and snapshots away, and keep them until the node has synced again from its peers",
+                why=why,
+                hint=hint,
                 code="foreign_state_root",
             )

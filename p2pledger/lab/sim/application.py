@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import cache
 from typing import Final
 
 from p2pledger import core
@@ -112,18 +111,13 @@ class WakeUps(Business):
         """Ignore an outcome: the workload does not depend on any."""
 
 
-@cache
-def _twin() -> Twin:
-    """Return this process's twin, which serves all its runs."""
-    return Twin()
-
-
 def check_application(genesis: Genesis, code: ApplicationCode, evidence: Evidence) -> Iterator[tuple[str, str]]:
     """Yield (checker, sentence) for the first final block that is not deterministic, or breaks an invariant."""
     spec, limits, state = Chainspec.of(genesis), limits_of(genesis.parameters), genesis_state(genesis)
     chain = {claim.height: claim.block for claim in reversed(evidence.finals)}
+    twin = Twin()
     try:
-        _twin().begin(genesis, code, state)
+        twin.begin(genesis, code, state)
         for height in range(1, len(chain) + 1):
             data = evidence.blocks.get(chain.get(height, b""))
             block = None if data is None else Block.decode(data)
@@ -132,7 +126,7 @@ def check_application(genesis: Genesis, code: ApplicationCode, evidence: Evidenc
             header, batches = block.header, [evidence.batches[name] for name in block.digests]
             columns = [core.scan_batch(each, genesis.network_id, limits) for each in batches]
             outcome = execute_block(state, columns, header=header, spec=spec)
-            _twin().check(state, header, batches, outcome)
+            twin.check(state, header, batches, outcome)
             state = outcome.version
             place = BlockContext(height, header.time_ms, spec, header.protocol_version)
             if (batches or outcome.due.cost) and (broken := list(broken_invariants(state, place))):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -18,6 +18,7 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.market.changes import SetPython, UpgradeApplication
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import PythonLine, UpgradePhase
+from p2pledger.primitives.schema.schemas import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +33,8 @@ class ApplicationRow(PartRow):
     digest: bytes
     next_name: str = ""
     next_digest: bytes = b""
+    is_metered: Annotated[bool, since(10)] = False
+    """Whether the version in force counts its computation. One that was installed under rules version 9 never does."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -102,6 +102,7 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
 from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_account
+from p2pledger.market.steps import STEPS_PER_MS, STEPS_PER_WORK
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
 from p2pledger.primitives.applications.native_stack import call_with_native_stack
@@ -178,6 +179,7 @@ def _execute(
     if block.has(Gate.FAULTS_ARE_CONTAINED):
         require_default_interpreter()
     parameters = spec.parameters
+    block.steps.limit = parameters.view_timeout_ms * STEPS_PER_MS
     window, least_fee = parameters.replay_window, parameters.least_fee
     with parent.branch() as branch:
         elections.open_block(branch, header, spec)
@@ -212,6 +214,7 @@ def _execute(
         if block_work and block.has(Gate.SURCHARGES):
             surcharges = Surcharges(branch, block, batches, max_work := block_limits(parent).work, block_work)
             gas.limit_to_work(max_work - block_work)
+            block.steps.limit_to_work(max(max_work - block_work, max_work // 4))
         fitting = [columns for columns, work in zip(batches, works, strict=True) if work <= most_work]
         decoded = verify_ahead(Books(branch), block, () if due.defers_transactions else fitting)
         for columns, work in zip(batches, works, strict=True):
@@ -280,7 +283,7 @@ def _execute(
         _pay_proposer(branch, header, parameters, fees + branch.fees_taken)
         # One maker can spend only half of the budget, and that must count as a full block.
         block_work += 2 * surcharges.spent if surcharges else 0
-        block_work += gas.spent // GAS_PER_WORK if most_work else 0
+        block_work += gas.spent // GAS_PER_WORK + 2 * block.steps.spent // STEPS_PER_WORK if most_work else 0
         count_block(parent, branch, block, sum(len(columns.data) for columns in batches), block_work)
         if block.has(Gate.TRADE_RECORDS):
             branch.pack_trades(parent)

@@ -1,12 +1,14 @@
 """Tries an application's calls before they enter the mempool.
 
 A trial is no part of consensus. It only spares the network a call that fails anyway, and tells the caller why at once.
-So it refuses nothing but the application's own refusals, and admits a call whenever it is in doubt.
+So it refuses nothing but the application's own refusals, and admits a call whenever it is in doubt. The calls
+of one trial share a small budget of steps, beyond which they are admitted untried.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from p2pledger import core
 from p2pledger.engine.application import TrialRefusal
@@ -15,6 +17,7 @@ from p2pledger.engine.ledger.parameters_in_force import spec_in_force
 from p2pledger.market.execution.transition import try_transaction
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.rule import BlockContext, truncate_rule_name
+from p2pledger.primitives.applications.interruption import TookTooLong, call_interruptibly
 from p2pledger.primitives.chain.transactions import decode_scanned
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.market.applications import CallApplication
@@ -40,8 +43,8 @@ def try_calls(
         if len(operations) > 1 or type(operations[0]) is not CallApplication:
             continue
         try:
-            receipt, rule = try_transaction(state, signed, block)
-        except MemoryError as error:  # In a block, it would stop the node.
+            receipt, rule = call_interruptibly(partial(try_transaction, state, signed, block))
+        except (MemoryError, TookTooLong) as error:  # In a block, it would stop the node.
             name = type(error).__name__
             refusals[data] = TrialRefusal(Reason.APPLICATION_FAILED, name, f"a call has raised {name}")
             continue

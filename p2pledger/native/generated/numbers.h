@@ -153,6 +153,7 @@ enum {
     GATE_FORMER_KEYS = 10,
     GATE_PAGED_MIGRATIONS = 10,
     GATE_CALLERS_STAY_OPEN = 10,
+    GATE_METERED_APPLICATIONS = 10,
 };
 
 /* Operations. */

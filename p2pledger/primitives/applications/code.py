@@ -16,6 +16,8 @@ from types import ModuleType
 from typing import Final
 
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Application, Method, methods_of
+from p2pledger.primitives.applications.metering.meter import Sealed
+from p2pledger.primitives.applications.metering.sealing import seal
 from p2pledger.primitives.applications.modules import Modules
 from p2pledger.primitives.applications.packages import digest_of_source
 from p2pledger.primitives.errors import InvalidInput, NodeStopped
@@ -28,7 +30,8 @@ class ApplicationCode:
     """One loaded version of an application. ``source`` is a file or a package (``packages.py``).
 
     ``replaces`` is the hash of the version that it stands in for, if any. ``requirements`` are the libraries that its
-    modules state, as NAME==VERSION.
+    modules state, as NAME==VERSION. ``sealed`` is None if the code was loaded without metering, as a version needs that
+    was installed under rules version 9.
     """
 
     name: str
@@ -40,6 +43,7 @@ class ApplicationCode:
     modules: tuple[ModuleType, ...] = field(repr=False)
     replaces: bytes = b""
     requirements: tuple[str, ...] = ()
+    sealed: Sealed | None = field(default=None, repr=False)
 
 
 @dataclass(slots=True)
@@ -47,19 +51,21 @@ class _Versions:
     """The versions that this process has for one network, and the functions that can load further ones."""
 
     loaded: dict[tuple[bytes, str], ApplicationCode] = field(default_factory=dict)
+    unmetered: dict[tuple[bytes, str], ApplicationCode] = field(default_factory=dict)
     replacements: dict[bytes, ApplicationCode] = field(default_factory=dict)
     finders: dict[str, Callable[[bytes, str], ApplicationCode | None]] = field(default_factory=dict)
 
 
 _networks: Final = defaultdict[bytes, _Versions](_Versions)
-_modules: Final[dict[bytes, Modules]] = {}
+_modules: Final[dict[tuple[bytes, bool], Modules]] = {}
 _loading: Final = ContextVar("loading", default="")
 
 
-def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
+def load_code(source: bytes, name: str, path: str, *, is_metered: bool = True) -> ApplicationCode:
     """Execute a file or a package, and return its class ``name``. Raises InvalidInput ``bad_application``."""
     digest = digest_of_source(source)
-    loaded = _modules.get(digest) or _modules.setdefault(digest, _execute_modules(source, digest, path))
+    key = digest, is_metered
+    loaded = _modules.get(key) or _modules.setdefault(key, _execute_modules(source, digest, path, is_metered))
     module, modules = loaded.entry, tuple(loaded.by_name.values())
     kind = vars(module).get(name)
     if not _is_application(kind):
@@ -77,7 +83,9 @@ def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
     if type(kind.replaces) is not str or not re.fullmatch("([0-9a-f]{64})?", kind.replaces):
         raise InvalidInput(f"{name}.replaces must be 64 hexadecimal digits", where=path, code="bad_application")
     methods, replaces = methods_of(kind, loaded.arithmetic), bytes.fromhex(kind.replaces)
-    return ApplicationCode(name, digest, path, source, kind(), methods, modules, replaces, _requirements(modules, path))
+    instance, requirements = kind(), _requirements(modules, path)
+    sealed = seal(modules, instance) if is_metered else None
+    return ApplicationCode(name, digest, path, source, instance, methods, modules, replaces, requirements, sealed)
 
 
 def _requirements(modules: tuple[ModuleType, ...], path: str) -> tuple[str, ...]:
@@ -96,13 +104,13 @@ def _is_application(value: object) -> bool:
     return isinstance(value, type) and issubclass(value, Application) and value is not Application
 
 
-def _execute_modules(source: bytes, digest: bytes, path: str) -> Modules:
+def _execute_modules(source: bytes, digest: bytes, path: str, is_metered: bool) -> Modules:
     if outer := _loading.get():
         why, hint = "every node executes the file", 'Put that code under: if __name__ == "__main__":'
         raise InvalidInput("the file loads an application itself", where=outer, why=why, hint=hint, code="usage")
     modules, token = None, _loading.set(path)
     try:
-        modules = Modules(source, digest, path)
+        modules = Modules(source, digest, path, is_metered=is_metered)
         modules.execute()
         return modules
     except (Exception, SystemExit) as error:
@@ -130,7 +138,9 @@ def reload_code(network_id: bytes) -> None:
     """Execute a network's files again, so that a replay does not see the global variables of an earlier one."""
     loaded = _networks[network_id].loaded
     for digest, _ in loaded:
-        _modules.pop(digest, None)
+        for is_metered in False, True:
+            _modules.pop((digest, is_metered), None)
+    _networks[network_id].unmetered.clear()
     for key, code in list(loaded.items()):
         loaded[key] = load_code(code.source, code.name, code.path)
 
@@ -149,9 +159,18 @@ def allow_finder(network_id: bytes, place: str, finder: Callable[[bytes, str], A
     _networks[network_id].finders[place] = finder
 
 
-def find_code(network_id: bytes, digest: bytes, name: str) -> ApplicationCode:
+def find_code(network_id: bytes, digest: bytes, name: str, *, is_metered: bool = True) -> ApplicationCode:
     """Return the code of a version. Raises NodeStopped ``application_missing``."""
     versions = _networks[network_id]
+    code = _find_version(versions, digest, name)
+    if is_metered:
+        return code
+    if (key := (code.digest, code.name)) not in versions.unmetered:
+        versions.unmetered[key] = load_code(code.source, code.name, code.path, is_metered=False)
+    return versions.unmetered[key]
+
+
+def _find_version(versions: _Versions, digest: bytes, name: str) -> ApplicationCode:
     while replacement := versions.replacements.get(digest):  # Each names the hash of the last, so there is no cycle.
         digest, name = replacement.digest, replacement.name
     if code := versions.loaded.get((digest, name)):

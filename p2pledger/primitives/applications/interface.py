@@ -10,6 +10,7 @@ from decimal import Decimal
 from typing import Any, ClassVar, Final, NoReturn, TypeVar
 
 from p2pledger.primitives.applications.isolation import run_isolated
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.parameters import type_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -100,9 +101,11 @@ class Method:
     arithmetic: decimal.Context
 
 
-def run_method(method: Method, instance: Application, context: object, arguments: Mapping[str, Any]) -> Any:
+def run_method(
+    method: Method, instance: Application, context: object, arguments: Mapping[str, Any], meter: Meter | None = None
+) -> Any:
     """Call a method. All user code runs below this frame, by which a node recognises a slow call."""
-    return run_isolated(lambda: method.function(instance, context, **arguments), method.arithmetic)
+    return run_isolated(lambda: method.function(instance, context, **arguments), method.arithmetic, meter)
 
 
 def methods_of(kind: type[Application], arithmetic: decimal.Context) -> dict[str, Method]:

@@ -28,6 +28,10 @@ from collections.abc import Callable, Sequence
 from types import FrameType, ModuleType
 from typing import Any, Final, ParamSpec, TypeVar
 
+from p2pledger.primitives.applications.metering.guards import GUARDS
+from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter
+from p2pledger.primitives.applications.metering.rewriting import add_guards
+
 STACK_LEVELS: Final = 400
 """The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
 LEDGER_LEVELS: Final = 80
@@ -115,12 +119,18 @@ def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
     return enter
 
 
-def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context) -> _T:
-    """Call a function as the table above describes. Raises MemoryError even if the function has handled it."""
+def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context, meter: Meter | None) -> _T:
+    """Call a function as the table above describes. Raises MemoryError even if the function has handled it.
+
+    The guards of metered code charge ``meter``.
+    """
     run = _Run()
+    if meter is not None:
+        function = functools.partial(_call_and_clean_up, function, meter)
 
     def start() -> _T:
         _run.set(run)
+        ACTIVE_METER.set(meter)
         decimal.setcontext(arithmetic.copy())
         if not _COUNTS_C_CALLS or sys.getprofile() is not None:  # A profiler also turns specialisation off.
             return function()
@@ -140,9 +150,19 @@ def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context) -> _T:
             raise MemoryError
 
 
-def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnImporter) -> None:
+def _call_and_clean_up(function: Callable[[], _T], meter: Meter) -> _T:
+    try:
+        return function()
+    finally:
+        if meter.generators:
+            meter.close_generators()
+
+
+def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnImporter, *, is_metered: bool) -> None:
     """Execute one of an application's files in a module."""
     tree = ast.parse(source, path)
+    if is_metered:
+        add_guards(tree)
     for node in list(ast.walk(tree)):
         if isinstance(node, ast.Try | ast.TryStar | ast.With):
             record = ast.Expr(_call_of(_MEMORY_GUARD))
@@ -153,7 +173,7 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
         elif isinstance(node, ast.Lambda):
             node.body = ast.BoolOp(ast.Or(), [_call_of(_DEPTH_GUARD), node.body])
     code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
-    guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error}
+    guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error, **GUARDS}
     vars(module)["__builtins__"] = vars(builtins) | {"__import__": functools.partial(_import, import_own)} | guards
     vars(module)[_VERSION_MARK] = module.__name__.partition(".")[0]
     exec(code, vars(module))
@@ -165,10 +185,9 @@ def _call_of(name: str) -> ast.Call:
 
 def _check_call_depth() -> None:
     caller, depth = sys._getframe(1), 0
-    version = caller.f_globals[_VERSION_MARK]
     frame: FrameType | None = caller
     while frame is not None and frame.f_code is not _descend.__code__:
-        depth += frame.f_globals.get(_VERSION_MARK) == version and frame.f_code.co_name not in _INLINED
+        depth += _VERSION_MARK in frame.f_globals and frame.f_code.co_name not in _INLINED
         frame = frame.f_back
     if depth > MAX_CALL_DEPTH and _run.get(None) is not None:
         raise RecursionError(f"the calls are nested more than {MAX_CALL_DEPTH} deep")

@@ -34,9 +34,10 @@ class Modules:
     entry: ModuleType
     arithmetic: decimal.Context
 
-    def __init__(self, source: bytes, digest: bytes, path: str) -> None:
+    def __init__(self, source: bytes, digest: bytes, path: str, *, is_metered: bool) -> None:
         package = Package.decode(source) if is_package(source) else Package("", {"": source})
-        self._package, self._prefix = package, MODULE_PREFIX + digest.hex()[:16]
+        self._package, self._is_metered = package, is_metered
+        self._prefix = f"{MODULE_PREFIX}{'metered_' * is_metered}{digest.hex()[:16]}"
         self._root = path.removesuffix(package.entry) if path.endswith(package.entry) else f"{path}/"
         self._paths = {module_name_of(each): each for each in package.files}
         self._names = {name.rsplit(".", cut)[0] for name in self._paths for cut in range(name.count(".") + 1)}
@@ -69,7 +70,8 @@ class Modules:
             module = self.by_name[name] = ModuleType(f"{self._prefix}.{name}".removesuffix("."))
             sys.modules[module.__name__] = module  # Dataclasses and annotations look their module up.
             if (path := self._paths.get(name)) is not None:
-                execute_file(self._package.files[path], self._root + path, module, partial(self._import, path))
+                source, import_own = self._package.files[path], partial(self._import, path)
+                execute_file(source, self._root + path, module, import_own, is_metered=self._is_metered)
             if parent is not None:
                 setattr(parent, own, module)
         return self.by_name[name]

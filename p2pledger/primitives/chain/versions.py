@@ -236,6 +236,11 @@ class Gate(Enum):
     PAGED_MIGRATIONS = 10, "An application's migration can continue over blocks, and its failure fails its proposal."
     CALLERS_STAY_OPEN = 10, "Where anyone may call, no vote sets `party_access` or closes the network."
 
+    METERED_APPLICATIONS = (
+        10,
+        "A new version of an application counts its computation, and calls share a block's steps.",
+    )
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

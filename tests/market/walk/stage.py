@@ -42,6 +42,7 @@ from p2pledger.market.conditions.money import Money as MoneyRow
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, simulate
+from p2pledger.market.features.applications.running import FAULT_ITEM
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -269,7 +270,8 @@ class Stage:
         with auditor.watching(before, time_ms, self.rules_version) if auditor else nullcontext():
             outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "scheduled task refused"
-        assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"
+        faults = [each for each in outcome.faults if each.item != FAULT_ITEM]  # An application's own are refusals.
+        assert not faults, f"a rule failed: {faults[0].traceback}"
         if auditor and auditor.has_runs:
             assert execute_block(before, columns, header=at, spec=self.spec).roots == outcome.roots, "the runs differ"
         if self.checked and not self.is_fast:

@@ -30,6 +30,8 @@ from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
 from p2pledger.primitives.applications.isolation import ledger_entry
+from p2pledger.primitives.applications.metering.meter import Meter, active_meter
+from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.parameters import check_arguments
 from p2pledger.primitives.applications.values import (
     MAX_INTEGER,
@@ -52,35 +54,24 @@ from p2pledger.primitives.market.applications import (
 )
 from p2pledger.primitives.names import asset_id
 
-PAYMENT_STEPS: Final = 20
-_STEP_BYTES: Final = 1_024
+ROW_STEPS: Final = 100
+"""The steps of a row, an event or a wake-up, and of each KiB in it."""
+PAYMENT_STEPS: Final = 20 * ROW_STEPS
 _LAST_EVENT_KEY: Final = LastEvent.key()
+_MAX_FLAT_ITEMS: Final = 16
+_PLAIN_TYPES: Final = frozenset({Account, bool, bytes, int, str, type(None)})
 _MISSING: Final[Any] = object()
 _asset_id: Final = lru_cache(maxsize=256)(asset_id)
 
 
-class LimitExceeded(Exception):
-    """A method has used more steps than it may."""
+def _note(meter: Meter, error: Exception) -> None:
+    """Record an error from the state, unless every node gets it."""
+    if has_local_cause(error):
+        meter.local_error = error
 
 
-class Meter:
-    """The steps that a run has left, and the error of this machine that it has met, if any."""
-
-    __slots__ = ("left", "limit", "local_error")
-
-    def __init__(self, limit: int) -> None:
-        self.left = self.limit = limit
-        self.local_error: Exception | None = None
-
-    def spend(self, steps: int) -> None:
-        self.left -= steps
-        if self.left < 0:
-            raise LimitExceeded(f"the method has used more than {self.limit:,} steps")
-
-    def note(self, error: Exception) -> None:
-        """Record an error from the state, unless every node gets it."""
-        if has_local_cause(error):
-            self.local_error = error
+def _steps_of_row(size_bytes: int) -> int:
+    return ROW_STEPS * (1 + size_bytes // 1_024)
 
 
 class Store:
@@ -141,7 +132,7 @@ class Store:
         return self._scan(self._books.rows(StoreRow, StoreRow.prefix(encode_key(prefix)), start), limit)
 
     def _scan(self, rows: Iterator[tuple[bytes, StoreRow]], limit: int | None) -> Iterator[tuple[tuple[Any, ...], Any]]:
-        self._meter.spend(1)
+        self._meter.spend(ROW_STEPS)
         count = 0
         while count != limit and (item := self._next_item(rows)):
             count += 1
@@ -152,11 +143,11 @@ class Store:
         try:
             key, row = next(rows, (b"", None))
         except Exception as error:
-            self._meter.note(error)
+            _note(self._meter, error)
             raise
         if row is None:
             return None
-        self._meter.spend(1 + len(row.value) // _STEP_BYTES)
+        self._meter.spend(_steps_of_row(len(row.value)))
         return decode_key(key[1:]), decode_stored(row.value)
 
     def _read(self, key: Key) -> StoreRow | None:
@@ -164,16 +155,16 @@ class Store:
         try:
             row = self._books.row(StoreRow, row_key)
         except Exception as error:
-            self._meter.note(error)
+            _note(self._meter, error)
             raise
-        self._meter.spend(1 if row is None else 1 + len(row.value) // _STEP_BYTES)
+        self._meter.spend(ROW_STEPS if row is None else _steps_of_row(len(row.value)))
         return row
 
     def _write(self, key: Key, row: StoreRow | None, size_bytes: int) -> None:
         if not self._may_write:
             raise TypeError("a query or an invariant cannot change the store")
         row_key = _row_key(key)
-        self._meter.spend(1 + size_bytes // _STEP_BYTES)
+        self._meter.spend(_steps_of_row(size_bytes))
         self._books.put(StoreRow, row_key, row)
 
 
@@ -185,9 +176,17 @@ def _row_key(key: Key) -> bytes:
 
 def encode_within(value: object, limit_bytes: int, what: str) -> bytes:
     """Encode a value, or raise ValueError if it is too large."""
+    if (meter := active_meter()) and not _is_flat(value):  # The price of a row covers a few plain items.
+        meter.spend(reading_steps(value, meter.left))
     if len(data := encode_value(value)) > limit_bytes:
         raise ValueError(f"{what} has {len(data):,} bytes, and the limit is {limit_bytes:,}")
     return data
+
+
+def _is_flat(value: Any) -> bool:
+    if type(value) is dict:
+        return len(value) <= _MAX_FLAT_ITEMS and _PLAIN_TYPES.issuperset(map(type, value.values()))
+    return type(value) in _PLAIN_TYPES
 
 
 class Context:
@@ -264,13 +263,13 @@ class Context:
         The payments of this call are included.
         """
         identifier = _asset_id(asset)
-        self._meter.spend(1)
+        self._meter.spend(ROW_STEPS)
         try:
             if self._books.asset(identifier) is None:
                 return 0
             return disposable(self._books, self._block, identifier, APPLICATION_ACCOUNT)
         except Exception as error:
-            self._meter.note(error)
+            _note(self._meter, error)
             raise
 
     @ledger_entry
@@ -297,7 +296,7 @@ class Context:
             )
         except Exception as error:
             self._books.roll_back_in_place(mark)
-            self._meter.note(error)
+            _note(self._meter, error)
             if not isinstance(error, Refused):
                 raise
             raise Reject("payout_refused", error.reason.title) from None
@@ -309,11 +308,11 @@ class Context:
         if type(name) is not str or not 0 < len(name.encode()) <= MAX_NAME_BYTES:
             raise ValueError(f"the name of an event must be a str of 1 to {MAX_NAME_BYTES} bytes")
         data = encode_within(fields, MAX_RESULT_BYTES, "an event")
-        self._meter.spend(1)
+        self._meter.spend(ROW_STEPS)
         try:
             add_event(self._books, self._block, name, data)
         except Exception as error:
-            self._meter.note(error)
+            _note(self._meter, error)
             raise
 
     @ledger_entry
@@ -328,13 +327,13 @@ class Context:
         if (found := self._methods.get(method)) is None or found.line.kind != "scheduled":
             raise ValueError(f"{method!r} is not the name of a @scheduled method")
         data = encode_within(check_arguments(found.line.parameters, arguments), MAX_VALUE_BYTES, "a wake-up")
-        self._meter.spend(1 + len(data) // _STEP_BYTES)
+        self._meter.spend(_steps_of_row(len(data)))
         due_ms = max(time_ms, self._block.time_ms + 1)
         reference = sha256(encode((due_ms, method, data))).digest()
         try:
             schedule(self._books, due_ms, DueKind.WAKE_APPLICATION, reference)
         except Exception as error:
-            self._meter.note(error)
+            _note(self._meter, error)
             raise
         self._books.put(ScheduledCall, ScheduledCall.key(reference), ScheduledCall(method, data))
 

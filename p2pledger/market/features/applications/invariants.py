@@ -7,12 +7,13 @@ from traceback import format_exception
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import is_migrating, upgrade_phase
-from p2pledger.market.features.applications.context import Meter, create_context, last_event
+from p2pledger.market.features.applications.context import create_context, last_event
 from p2pledger.market.features.applications.rows import ApplicationEvent, HeldWakeUp, SavedValue, ScheduledCall
 from p2pledger.market.features.applications.running import code_in_force
 from p2pledger.market.holdings.due import Due, Parked, Postponed
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.interface import run_method
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.applications import KEPT_EVENTS
 

@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
-from p2pledger.market.features.applications.context import Meter, add_event
+from p2pledger.market.features.applications.context import add_event
 from p2pledger.market.features.applications.rows import ApplicationVersion, ScheduledCall
 from p2pledger.market.features.applications.running import (
     CALL_STEPS,
@@ -24,13 +24,15 @@ from p2pledger.market.features.applications.running import (
 )
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 
-_STEPS_PER_TASK: Final = 40
+_STEPS_PER_TASK: Final = 4_000
 """The steps that take as long as one unit of a block's budget for scheduled tasks."""
 
 
@@ -65,7 +67,11 @@ def wake(books: Books, block: BlockContext, reference: bytes) -> int:
 
 
 def put_version(books: Books, block: BlockContext, version: int, name: str, digest: bytes) -> None:
-    books.put(ApplicationRow, APPLICATION_KEY, ApplicationRow(version, name, digest))
+    books.put(
+        ApplicationRow,
+        APPLICATION_KEY,
+        ApplicationRow(version, name, digest, is_metered=block.has(Gate.METERED_APPLICATIONS)),
+    )
     row = ApplicationVersion(name, digest, block.height)
     books.put(ApplicationVersion, ApplicationVersion.key(version.to_bytes(4)), row)
 
@@ -75,5 +81,4 @@ def reason_of(refusal: Refused) -> str:
 
 
 def cost_of(meter: Meter) -> int:
-    """Return a run's cost. The steps after an exceeded limit do not count."""
-    return 1 + (meter.limit - max(meter.left, 0)) // _STEPS_PER_TASK
+    return 1 + meter.spent // _STEPS_PER_TASK

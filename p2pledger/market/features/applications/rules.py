@@ -10,12 +10,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import party_of
-from p2pledger.market.features.applications.context import Meter, move_payment
+from p2pledger.market.features.applications.context import move_payment
 from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
 from p2pledger.market.features.applications.running import CALL_STEPS, bind_call, code_in_force, run
 from p2pledger.market.features.idempotency.rules import lifetime_ms
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_RESULT_BYTES, CallApplication
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
@@ -34,8 +36,8 @@ class CallApplicationRule:
     needs       an application in the genesis; no other call in the transaction; arguments of the method's types; at
                 most one payment in each asset; a method that returns, and has accepted all payments
     changes     the payments move to the application's account; whatever the method does; its result is kept
-    refuses     not_permitted, no_application, unknown_party, bad_call, application_rejected, application_failed, and
-                whatever refuses a transfer
+    refuses     not_permitted, no_application, unknown_party, bad_call, application_rejected, application_failed,
+                application_migrating, block_full, and whatever refuses a transfer
     """
 
     def must_sign(self, books: Books, operation: CallApplication) -> Iterator[bytes]:
@@ -47,8 +49,10 @@ class CallApplicationRule:
         # A view that tries operations has no transaction, and must not run user code.
         if entry is None or signed is None:
             raise Refused(Reason.NO_APPLICATION)
-        if not entry.is_open and party_of(books, by) is None:
+        if (party := party_of(books, by)) is None and not entry.is_open:
             raise Refused(Reason.UNKNOWN_PARTY)
+        if not block.steps.admit(party or by):
+            raise Refused(Reason.BLOCK_FULL)
         calls = [each for each in signed.transaction.operations if type(each) is CallApplication]
         if len(calls) != 1 or calls[0] is not operation:  # Its result and its work belong to the transaction.
             raise Refused(Reason.BAD_CALL, "a transaction has at most one call")
@@ -59,7 +63,13 @@ class CallApplicationRule:
             raise Refused(Reason.BAD_CALL, "two payments are in the same asset")
         for asset, units in payments.items():
             move_payment(books, block, operation.method, by, APPLICATION_ACCOUNT, asset, units)
-        if value := run(books, block, code, method, arguments, Meter(CALL_STEPS), MAX_RESULT_BYTES, by, payments):
+        meter = Meter(CALL_STEPS)
+        try:
+            value = run(books, block, code, method, arguments, meter, MAX_RESULT_BYTES, by, payments)
+        finally:
+            if block.has(Gate.METERED_APPLICATIONS):
+                block.steps.charge(party or by, meter.spent)
+        if value:
             if signed.transaction.once:
                 key = KeyedResultRow.key(block.height.to_bytes(8), signed.id)
                 books.put(KeyedResultRow, key, KeyedResultRow(block.time_ms, value))

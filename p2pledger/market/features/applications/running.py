@@ -18,20 +18,22 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.market.conditions.applications import is_migrating, require_application
-from p2pledger.market.features.applications.context import Meter, create_context, encode_within, unaccepted_payments
+from p2pledger.market.features.applications.context import create_context, encode_within, unaccepted_payments
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import ApplicationCode, find_code
 from p2pledger.primitives.applications.interface import Method, Reject, run_method
 from p2pledger.primitives.applications.isolation import StackUnavailable
+from p2pledger.primitives.applications.metering.meter import Meter
+from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.modules import MODULE_PREFIX
 from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 
-CALL_STEPS: Final = 1_000
-QUERY_STEPS: Final = 10_000
-HOOK_STEPS: Final = 1_000_000
+CALL_STEPS: Final = 200_000
+QUERY_STEPS: Final = 2_000_000
+HOOK_STEPS: Final = 200_000_000
 FAULT_ITEM: Final = "application"
 _MAX_FRAMES: Final = 20
 _MAX_MESSAGE: Final = 1_000
@@ -53,7 +55,7 @@ def code_in_force(books: Books, block: BlockContext, *, runs_method: bool = True
     row = require_application(books)
     if row.next_name and runs_method and is_migrating(books):
         raise Refused(Reason.APPLICATION_MIGRATING)
-    return find_code(block.spec.network_id, row.digest, row.name)
+    return find_code(block.spec.network_id, row.digest, row.name, is_metered=row.is_metered)
 
 
 def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> tuple[Method, dict[str, Any]]:
@@ -84,11 +86,17 @@ def run(
     After a refusal, the caller must discard the writes.
     """
     context = create_context(books, block, code.methods, method, meter, sender, payments)
+    if is_metered := code.sealed is not None:
+        meter.sealed = code.sealed
+    else:  # Half of each limit is for computation, which this version does not count.
+        meter.left = meter.limit = meter.limit // 2
     refusal: Refused | None = None
     data = b""
     try:
-        value = run_method(method, code.instance, context, arguments)
+        value = run_method(method, code.instance, context, arguments, meter if is_metered else None)
         if value is not None and result_bytes:
+            if is_metered:
+                meter.spend(reading_steps(value, meter.left))
             data = encode_within(value, result_bytes, "the result")
     except (KeyboardInterrupt, MemoryError, StackUnavailable):
         raise

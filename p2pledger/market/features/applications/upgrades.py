@@ -30,13 +30,14 @@ from p2pledger.market.conditions.applications import (
     require_application,
 )
 from p2pledger.market.features.applications import lifecycle
-from p2pledger.market.features.applications.context import Meter, add_event
+from p2pledger.market.features.applications.context import add_event
 from p2pledger.market.features.applications.rows import HeldWakeUp, SavedValue, StoreRow
 from p2pledger.market.features.applications.running import HOOK_STEPS, QUERY_STEPS, run
 from p2pledger.market.features.governance.rows import proposal_numbered, put_proposal
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import ApplicationCode, find_code
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.values import decode_value, encode_value
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -81,7 +82,9 @@ def is_paged(code: ApplicationCode) -> bool:
 
 def _run_round(books: Books, block: BlockContext, row: UpgradeRow) -> int:
     old = require_application(books)
-    code = find_code(block.spec.network_id, old.next_digest, old.next_name)
+    code = find_code(
+        block.spec.network_id, old.next_digest, old.next_name, is_metered=block.has(Gate.METERED_APPLICATIONS)
+    )
     has_rounds = is_paged(code) and block.has(Gate.PAGED_MIGRATIONS)
     meter, mark, cursor = Meter(ROUND_STEPS if has_rounds else HOOK_STEPS), books.savepoint(), b""
     try:

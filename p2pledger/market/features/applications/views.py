@@ -6,6 +6,7 @@ readers of everything. A call's result is for whoever can name its transaction, 
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import islice
 from typing import Final
 
@@ -17,7 +18,7 @@ from p2pledger.market.conditions.applications import (
     python_history,
     require_application,
 )
-from p2pledger.market.features.applications.context import Meter, last_event
+from p2pledger.market.features.applications.context import last_event
 from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
     ApplicationPayment,
@@ -32,6 +33,8 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.code import ApplicationCode
+from p2pledger.primitives.applications.interruption import MAX_RUN_S, TookTooLong, call_interruptibly
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.packages import Package, is_package
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import NodeStopped
@@ -88,7 +91,10 @@ def application_query(read: Reading, fields: Fields) -> QueryValue:
     try:
         code = code_in_force(read.books, read.block)
         method, arguments = bind_call(code, "query", name, data)
-        value = run(read.books, read.block, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
+        meter = Meter(QUERY_STEPS)
+        value = call_interruptibly(
+            partial(run, read.books, read.block, code, method, arguments, meter, MAX_QUERY_RESULT_BYTES)
+        )
     except MethodFailed as failure:
         text = f"{failure.summary}: {failure.message}".removesuffix(": ")
         return QueryValue(int(failure.reason), text, b"", *block)
@@ -96,6 +102,8 @@ def application_query(read: Reading, fields: Fields) -> QueryValue:
         return QueryValue(int(refusal.reason), refusal.rule, b"", *block)
     except (MemoryError, RecursionError):
         raise NoView("too_large", "the query has exhausted the memory or the stack") from None
+    except TookTooLong:
+        raise NoView("too_large", f"the query has run for more than {MAX_RUN_S:g} s") from None
     return QueryValue(0, "", value, *block)
 
 

@@ -53,7 +53,7 @@ class Probe(Application):
             "float": lambda: 0.5,
             "key": lambda: ctx.store["x" * 79],
             "value": lambda: ctx.store.__setitem__("big", bytes(32_768)),
-            "steps": lambda: [ctx.store.get(number) for number in range(1_000)].clear(),
+            "steps": lambda: [ctx.store.get(number) for number in range(2_000)].clear(),
             "dict": lambda: ctx.store["row"].update(a=1),
             "list": lambda: ctx.store["row"]["items"].append(2),
             "self": lambda: setattr(self, "count", 1),

@@ -107,8 +107,8 @@ def test_a_call_that_fits_no_transaction_is_refused(sandbox, method, arguments):
 
 def test_a_query_only_reads_and_is_bounded(sandbox):
     assert sandbox.query("read", count=10_000).value == 0
-    for method, arguments in ("write", {}), ("read", {"count": 10_001}):
-        with pytest.raises(Refused, match=r"cannot change|10,000 steps"):
+    for method, arguments in ("write", {}), ("read", {"count": 20_000}):
+        with pytest.raises(Refused, match=r"cannot change|2,000,000 steps"):
             sandbox.query(method, **arguments)
 
 
@@ -146,7 +146,7 @@ def test_a_broken_invariant_is_named(sandbox):
 
 @pytest.mark.slow
 def test_a_second_process_names_the_row_that_differs():
-    with closing(Sandbox(["alice"], application=Probe, check_determinism=True)) as sandbox:
+    with closing(Sandbox(["alice"], application=Probe)) as sandbox:
         sandbox.call("put", by="alice", key="a")
         with pytest.raises(Nondeterministic) as raised:
             sandbox.call("leak", by="alice")

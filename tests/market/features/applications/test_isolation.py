@@ -16,9 +16,9 @@ import p2pledger
 from p2pledger.application import Account, Nondeterministic
 from p2pledger.engine.directory.applications import read_application
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.applications.context import Meter
 from p2pledger.market.features.applications.running import run
 from p2pledger.market.serving.environment import explain_other_result, find_obstacle
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.validation import Chain, Sandbox
 from tests.cli.conftest import p2pledger_process as p2pledger_process
@@ -210,7 +210,7 @@ class App(Application):
 
     @transaction
     def own(self, ctx: Context) -> int:
-        for depth in range(400, 0, -1):
+        for depth in range(80, 0, -1):
             with contextlib.suppress(RecursionError):
                 descend(depth)
                 return depth
@@ -316,7 +316,7 @@ def test_a_method_cannot_hide_an_error_of_the_machine(tmp_path, use, error):
     application = write(tmp_path / "a.py", SWALLOWING.format(use=use))
     code, place = read_application(application), Sandbox(["alice"], application=application)._place
     with pytest.raises(error):
-        run(Books(FailingState()), place, code, code.methods["use"], {}, Meter(100), sender=bytes(32))
+        run(Books(FailingState()), place, code, code.methods["use"], {}, Meter(10_000), sender=bytes(32))
 
 
 def test_only_the_newest_blocks_need_the_python_version_of_the_genesis(sandbox):
@@ -350,9 +350,9 @@ class App(Application):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("value", ["next(COUNT)", "int(time.time())", "datetime.datetime.now().year"])
-def test_the_second_process_finds_counters_and_clocks(tmp_path, value):
+def test_the_second_process_finds_counters_and_clocks_in_unmetered_code(tmp_path, value):
     application = write(tmp_path / "a.py", CARELESS.format(value=value))
-    sandbox = Sandbox(["alice"], application=application, check_determinism=True)
+    sandbox = Sandbox(["alice"], application=application, rules=9)
     with closing(sandbox), pytest.raises(Nondeterministic, match="noted"):
         sandbox.call("note", by="alice")
 

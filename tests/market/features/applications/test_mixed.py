@@ -14,6 +14,7 @@ from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallAp
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
 from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account
@@ -21,16 +22,26 @@ from tests.market.walk.stage import LEAST_FEE, Stage, found, genesis
 
 CALLERS = "alice", "bob", "carol"
 ACCOUNTS = {**{name: account(name) for name in CALLERS}, "vault": APPLICATION_ACCOUNT}
+ENDLESS = 10**15
 SHARE_NAME, CASH_NAME = asset_text(SHARE), asset_text(CASH)
 
 
 class Vault(Application):
     @transaction
-    def swap(self, ctx: Context, target: Account, units: int, rejects: bool) -> None:
+    def swap(self, ctx: Context, target: Account, units: int, rejects: bool, rounds: int) -> None:
         ctx.accept(SHARE_NAME, ctx.paid(SHARE_NAME))
         ctx.pay(target, SHARE_NAME, units)
+        try:
+            ctx.store["sum"] = sum(number % 7 for number in range(rounds))
+        except BaseException:  # It must not save a call that has exceeded its limit.
+            return
         if rejects:
             raise Reject("changed_mind")
+
+
+def swap(by, target, paid, units, rejects, rounds):
+    arguments = {"target": Account(account(target)), "units": units, "rejects": rejects, "rounds": rounds}
+    return CallApplication(account(by), "swap", encode_value(arguments), (CallPayment(SHARE, paid),))
 
 
 class Market:
@@ -61,13 +72,12 @@ class Market:
     def call(self):
         by, target = self.chance.choice(CALLERS), self.chance.choice(CALLERS)
         paid, units = self.chance.choice((1, 60, 90, 10**7)), self.chance.choice((0, 5, 30, 10**7))
-        rejects = not self.chance.randrange(5)
-        arguments = encode_value({"target": Account(account(target)), "units": units, "rejects": rejects})
+        rejects, rounds = not self.chance.randrange(5), self.chance.choice((0, 0, 0, 5_000, ENDLESS))
         shares, cash = self.holdings(SHARE), self.holdings(CASH)
         money = self.stage.books.native_balance(account(by))
-        receipt = self.send(CallApplication(account(by), "swap", arguments, (CallPayment(SHARE, paid),)), by)
+        receipt = self.send(swap(by, target, paid, units, rejects, rounds), by)
         is_covered = paid <= shares[by] and units <= shares["vault"] + paid
-        if rejects or not is_covered or by in self.freezes or (units and "vault" in self.freezes):
+        if rejects or rounds == ENDLESS or not is_covered or by in self.freezes or (units and "vault" in self.freezes):
             assert not receipt.succeeded
         elif not self.freezes.keys() & {target, "vault"}:  # A frozen receiver is the concern of the orders' tests.
             assert receipt.succeeded, receipt.reason
@@ -78,6 +88,29 @@ class Market:
         assert (self.holdings(SHARE), self.holdings(CASH)) == (shares, cash)
         assert self.stage.books.native_balance(account(by)) == money - LEAST_FEE
         self.seen["paid" if receipt.succeeded else "frozen" if by in self.freezes else "refused"] += 1
+
+    def flood(self):
+        """One caller fills a block with heavy calls. The other's call runs, and a deferred call costs nothing."""
+        flooder, other = self.chance.sample(CALLERS, 2)
+        rounds = [self.chance.choice((30_000, ENDLESS)) for _ in range(12)]
+        calls = [(flooder, swap(flooder, flooder, 1, 0, False, each)) for each in rounds]
+        calls.append((other, swap(other, other, 1, 0, False, 0)))
+        signed = [(self.stage.signed((call,), [by], account(by)), (call,)) for by, call in calls]
+        shares = self.holdings(SHARE)
+        money = {name: self.stage.books.native_balance(account(name)) for name in CALLERS}
+        outcome = self.stage.block(signed, self.stage.now_ms + 1_000)
+        for index, (by, _) in enumerate(calls):
+            if (receipt := outcome.receipt(index)).reason is Reason.BLOCK_FULL:
+                assert by == flooder
+                self.seen["deferred"] += 1
+                continue
+            money[by] -= LEAST_FEE
+            if receipt.succeeded:
+                assert by not in self.freezes
+                shares[by] -= 1
+                shares["vault"] += 1
+        assert self.holdings(SHARE) == shares
+        assert {name: self.stage.books.native_balance(account(name)) for name in CALLERS} == money
 
     def freeze_or_release(self):
         name = self.chance.choice([*self.freezes] * 3 + [*ACCOUNTS])
@@ -124,8 +157,9 @@ class Market:
 def test_payments_are_conserved_and_a_refused_call_costs_only_its_fee(seed):
     market = Market(seed)
     steps = [market.call] * 120 + [market.freeze_or_release] * 16 + [market.dividend, market.split] * 2
+    steps += [market.flood] * 8
     market.chance.shuffle(steps)
     for step in steps:
         step()
     market.stage.add_up()
-    assert market.seen.keys() == {"paid", "frozen", "refused"}
+    assert market.seen.keys() == {"paid", "frozen", "refused", "deferred"}

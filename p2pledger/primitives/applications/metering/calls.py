@@ -1,0 +1,307 @@
+"""The guard of calls. The application's own functions count their steps themselves, and so does the ledger.
+
+Any other function is charged before it runs, for reading its arguments and its receiver. The tables here name the
+functions that cost less, those that are refused, and those that call others. ``prices.py`` has those that cost more.
+
+Functions are known by module and name, and methods by name. So no module is imported for the sake of a table, and it
+does not matter whether a version of Python has written a function in C.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+import string
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from random import Random, SystemRandom, random
+from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, WrapperDescriptorType
+from typing import Any, Final
+
+from p2pledger.primitives.applications.interruption import WATCHDOGS
+from p2pledger.primitives.applications.metering.meter import Meter, active_meter, state_error
+from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
+from p2pledger.primitives.applications.metering.prices import FUNCTION_PRICES, METHOD_PRICES, price_format
+from p2pledger.primitives.applications.metering.sets import SortedFrozenSet, SortedSet, with_order
+from p2pledger.primitives.applications.metering.sizes import SETS, TEXTS, copying_steps, reading_steps
+
+
+def _names(**by_module: str) -> frozenset[str]:
+    return frozenset(f"{module}.{name}" for module, names in by_module.items() for name in names.split())
+
+
+CALL_STEPS: Final = 30
+_ITEM_STEPS: Final = 8
+COMPARISON_STEPS: Final = 10_000
+"""The limit of one run of a method such as ``__eq__``."""
+_SELF_METERED: Final = ("p2pledger.", "p2pledger_")
+"""The beginnings of the names of the ledger's modules, and of an application's."""
+_PYTHON_FUNCTIONS: Final = (FunctionType, MethodType)
+_FREE: Final = _names(
+    builtins="bool breakpoint callable dir getattr globals hasattr id isinstance issubclass len locals range slice "
+    "super type vars",
+    bisect="bisect_left bisect_right",
+    collections="namedtuple",
+    typing="cast",
+)
+"""These take constant time, or read their caller's frame."""
+_COPYING: Final = _names(
+    builtins="all any dict enumerate filter list map reversed tuple zip",
+    collections="OrderedDict defaultdict deque",
+    copy="copy",
+    dataclasses="replace",
+    functools="partial",
+    itertools="islice",
+)
+_CHANGING: Final = _names(
+    builtins="delattr next setattr",
+    bisect="insort_left insort_right",
+    heapq="heapify heappop heappush heappushpop heapreplace",
+    operator="delitem iadd iconcat ior setitem",
+)
+"""These change their first argument, and read little of it."""
+_UNBOUNDED: Final = _names(
+    itertools="combinations combinations_with_replacement count cycle permutations product repeat"
+)
+_CONSUMING: Final = _names(builtins="sorted sum", math="prod") | {"join"}
+"""The price of these depends on all items of their first argument, which may be an iterator."""
+_CALLBACK_POSITIONS: Final = {
+    **dict.fromkeys(_names(builtins="filter map", functools="partial reduce"), 0),
+    **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
+    **dict.fromkeys(_names(itertools="accumulate groupby"), 1),
+}
+_TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field")
+_NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES, "functools.cmp_to_key"} | _names(
+    builtins="frozenset set"
+)
+_REFUSALS: Final = {
+    **dict.fromkeys(
+        _names(time="monotonic monotonic_ns perf_counter perf_counter_ns process_time time time_ns")
+        | _names(datetime="now today utcnow"),
+        "differs between validators: use ctx.time_ms",
+    ),
+    **dict.fromkeys(
+        _names(posix="getrandom urandom", uuid="uuid1 uuid4 uuid6 uuid7")
+        | _names(secrets="randbelow token_bytes token_hex token_urlsafe"),
+        "differs between validators: count in ctx.store, or let the caller give the value",
+    ),
+    **dict.fromkeys(_names(time="sleep", builtins="input"), "would hold up every block: use ctx.wake_at"),
+    **dict.fromkeys(_names(builtins="eval exec"), "runs code whose steps are not counted"),
+}
+
+_CONSTANT_METHODS: Final = frozenset(
+    "add append appendleft discard get items keys move_to_end pop popitem popleft setdefault values".split()  # noqa: SIM905
+)
+_PARTIAL_METHODS: Final = frozenset("choice endswith extend extendleft insert startswith update".split())  # noqa: SIM905
+"""These read little of their receiver."""
+_CHANGING_METHODS: Final = frozenset(
+    "__delattr__ __delitem__ __setattr__ __setitem__ add append appendleft clear difference_update discard extend "  # noqa: SIM905
+    "extendleft insert intersection_update move_to_end pop popitem popleft put remove reverse rotate setdefault sort "
+    "subtract symmetric_difference_update update".split()
+)
+_CONTAINERS: Final = (dict, list, set, deque)
+_PATTERN_FUNCTIONS: Final = {"findall": 1, "finditer": 1, "fullmatch": 1, "match": 1, "search": 1, "split": 1}
+_PATTERN_FUNCTIONS.update(sub=2, subn=2)
+"""The position of the text among the arguments of each function of ``re``."""
+_SHARED_RANDOM: Final = random.__self__  # type: ignore[attr-defined]
+
+
+def guard_call(function: Any) -> Any:
+    """Return the function that the application calls in place of this one."""
+    if type(function) in _PYTHON_FUNCTIONS and f"{function.__module__}"[:10] in _SELF_METERED:
+        return function  # This most frequent case calls no C, which is slow while a method runs in Python 3.11.
+    if _counts_itself(function):
+        return function
+    receiver, name = _identify(function)
+    meter = active_meter()
+    if name == "builtins.breakpoint" and WATCHDOGS:
+        return lambda *_, **__: None
+    if name in _FREE or (meter is None and name not in _NEEDED_WHILE_LOADING and not isinstance(receiver, SETS)):
+        return function
+    if name in _CONSTANT_METHODS and isinstance(receiver, _CONTAINERS) and not isinstance(receiver, SETS):
+        if meter and name in _CHANGING_METHODS:
+            meter.require_unsealed(receiver)
+        return function
+    return functools.partial(_call, function, receiver, name)
+
+
+def _counts_itself(function: object) -> bool:
+    return str(getattr(function, "__module__", ""))[:10] in _SELF_METERED or not callable(function)
+
+
+def _identify(function: Any) -> tuple[Any, str]:
+    """Return the receiver and the name of a method, or None and the name of a function with its package."""
+    receiver = None if isinstance(function, type) else getattr(function, "__self__", None)
+    name = getattr(function, "__name__", "")
+    if isinstance(receiver, type) and name in ("now", "today", "utcnow"):
+        return None, f"datetime.{name}"
+    if receiver is not None and not isinstance(receiver, ModuleType):
+        return receiver, name
+    return None, f"{str(getattr(function, '__module__', '')).partition('.')[0].lstrip('_')}.{name}"
+
+
+def _guard_callback(function: Any) -> Any:
+    """Return a function that is guarded each time that a library calls it, which may be in a later call."""
+    if _counts_itself(function):
+        return function
+    return lambda *arguments, **options: guard_call(function)(*arguments, **options)
+
+
+def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: Any) -> Any:
+    if isinstance(function, MethodDescriptorType | WrapperDescriptorType) and given and given[0] is not None:
+        return guard_call(function.__get__(given[0]))(*given[1:], **options)  # Such as str.ljust(text, 9).
+    arguments = list(given)
+    if name not in _CHANGING:
+        arguments = list(map(with_order, arguments))
+    if name == "pop" and isinstance(receiver, set):
+        return SortedSet.pop(receiver)  # type: ignore[arg-type]
+    _guard_callbacks(name, arguments, options)
+    if meter := active_meter():
+        _require_allowed(meter, receiver, name, arguments, options)
+        if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
+            arguments[0] = list(arguments[0])
+        _charge(meter, receiver, name, arguments, options)
+        if name == "format" and isinstance(receiver, str) and _has_nested_fields(receiver):
+            return _ChargedFormatter().vformat(receiver, arguments, options)
+    result = function(*arguments, **options)
+    if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):
+        return map(_charge_item, result)
+    return with_order(result)
+
+
+def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -> None:
+    if name in _TAKING_FACTORIES:
+        arguments[:1] = map(_sorted_factory, arguments[:1])
+        options.update({key: _sorted_factory(value) for key, value in options.items()})
+    elif name == "functools.cmp_to_key":
+        arguments[:1] = map(uncounted, arguments[:1])
+    elif (position := _CALLBACK_POSITIONS.get(name, len(arguments))) < len(arguments):
+        arguments[position] = _guard_callback(arguments[position])
+    for key in "key", "func", "default":
+        if key in options and (key != "default" or name == "json.dumps"):
+            options[key] = _guard_callback(options[key])
+
+
+def _sorted_factory(factory: object) -> object:
+    return SortedSet if factory is set else SortedFrozenSet if factory is frozenset else factory
+
+
+def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> None:
+    """Raise for a call whose result would differ between validators, or that would change a sealed object."""
+    if why := _REFUSALS.get(name):
+        raise RuntimeError(f"{name.partition('.')[2]}() {why}")
+    is_unseeded = name == "random.Random" and all(each is None for each in (*arguments, *options.values()))
+    if is_unseeded or receiver is _SHARED_RANDOM or type(receiver) is SystemRandom:
+        raise RuntimeError("random numbers differ between validators: use Random(seed), with a seed from the state")
+    if name == "builtins.hash" and not meter.is_comparing:
+        raise RuntimeError("hash() differs between validators: use hashlib")
+    if name in _CHANGING_METHODS or (id(receiver) in meter.sealed and isinstance(receiver, Iterator | Random)):
+        meter.require_unsealed(receiver)
+    if arguments and (name in _CHANGING or name == "shuffle"):
+        require_writable(arguments[0])
+    for each in arguments:
+        if id(each) in meter.sealed and isinstance(each, Iterator):
+            meter.require_unsealed(each)
+
+
+def require_writable(target: Any) -> Any:
+    """Return an object whose attribute or item is about to change. Raises TypeError if that would outlive the call."""
+    if meter := active_meter():
+        if isinstance(target, type | ModuleType):
+            raise state_error(target.__name__)
+        meter.require_unsealed(target)
+    return target
+
+
+def _charge(meter: Meter, receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> None:
+    meter.spend(CALL_STEPS)
+    if name in _CONSTANT_METHODS and isinstance(receiver, SETS):
+        return
+    if name == "builtins.iter":
+        meter.spend(sum(copying_steps(each) for each in arguments if isinstance(each, (range, *SETS))))
+    elif name in _COPYING or name == "copy":
+        meter.spend(sum(map(_iterating_steps, (receiver, *arguments))))
+    elif name in _CHANGING:
+        meter.spend(sum(map(copying_steps, arguments[1:])))
+    else:
+        reads_receiver = name not in _PARTIAL_METHODS and not (name == "remove" and isinstance(receiver, SETS))
+        for each in (receiver if reads_receiver else None, *arguments, *options.values()):
+            meter.spend(reading_steps(each, meter.left))
+    # Arguments that a price cannot handle are wrong, and the function itself says why.
+    with suppress(TypeError, ValueError, AttributeError, LookupError, re.error):
+        if name.startswith("re.") or type(receiver) is re.Pattern:
+            _charge_regular_expression(meter, receiver, name.removeprefix("re."), arguments, options)
+        elif price := FUNCTION_PRICES.get(name):
+            meter.spend(price(*arguments, **options))
+        elif price := METHOD_PRICES.get(name):
+            meter.spend(price(receiver, *arguments, **options))
+
+
+def _iterating_steps(value: object) -> int:
+    return len(value) // 4 if isinstance(value, TEXTS) else copying_steps(value)
+
+
+def _charge_item(item: object) -> object:
+    if meter := active_meter():
+        meter.spend(_ITEM_STEPS + reading_steps(item, meter.left))
+    return item
+
+
+def _charge_regular_expression(
+    meter: Meter, pattern: Any, name: str, arguments: list[Any], options: dict[str, Any]
+) -> None:
+    is_method = pattern is not None
+    if is_method:
+        arguments = [pattern, *arguments]
+    elif name == "compile" or name in _PATTERN_FUNCTIONS:
+        pattern = arguments[0] if arguments else options["pattern"]
+        if isinstance(pattern, str | bytes):
+            meter.spend(compiling_steps(pattern))
+    if name not in _PATTERN_FUNCTIONS:
+        return
+    text, *further = arguments[_PATTERN_FUNCTIONS[name] :] or [options["string"]]
+    has_count = name in ("split", "sub", "subn")
+    first = 0
+    if not is_method:
+        pattern = re.compile(pattern, (further[has_count:] or [options.get("flags", 0)])[0])
+    elif not has_count:
+        text = text[: max(0, (further[1:] or [options.get("endpos", len(text))])[0])]
+        first = min(max(0, (further or [options.get("pos", 0)])[0]), len(text))
+    if name in ("sub", "subn") and len(arguments) > 1 and isinstance(arguments[1], TEXTS):
+        meter.spend(len(text) * len(arguments[1]) // 256)
+    charge_pattern(meter, pattern, text, range(first, (first if name.endswith("match") else len(text)) + 1))
+
+
+def _has_nested_fields(template: str) -> bool:
+    return any("{" in (spec or "") for _, _, spec, _ in _ChargedFormatter().parse(template))
+
+
+class _ChargedFormatter(string.Formatter):
+    """Formats like ``str.format``, and charges for widths that come from the arguments."""
+
+    def format_field(self, value: Any, format_spec: str) -> Any:
+        if meter := active_meter():
+            meter.spend(CALL_STEPS + price_format(value, format_spec))
+        return format(value, format_spec)
+
+
+def uncounted(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Give each run of a function ``COMPARISON_STEPS`` of its own.
+
+    How often a set or a sort compares its items depends on the hash seed and on the version of Python. So the
+    operation pays by its size instead.
+    """
+
+    @functools.wraps(function)
+    def run(*arguments: Any, **options: Any) -> Any:
+        if (meter := active_meter()) is None or meter.is_comparing or meter.left < 0:
+            return function(*arguments, **options)
+        left = meter.left
+        meter.left, meter.is_comparing = COMPARISON_STEPS, True
+        try:
+            return function(*arguments, **options)
+        finally:
+            meter.left, meter.is_comparing = left if meter.left >= 0 else -1, False
+
+    return run

@@ -1,0 +1,69 @@
+"""Finds the objects that outlive a call: everything that an application's modules hold once they are loaded.
+
+A change of one would be lost at a restart, and trials and queries would make it on some nodes only. The guards refuse
+it before it happens, since queries run beside blocks. A library's object is sealed, but its inside is not searched.
+"""
+
+from __future__ import annotations
+
+import functools
+import gc
+import io
+from collections import ChainMap, UserDict, UserList, defaultdict, deque
+from collections.abc import Callable, Iterable
+from types import CellType, FunctionType, MappingProxyType, MethodType, ModuleType, SimpleNamespace
+from typing import Any, Final
+
+from p2pledger.primitives.applications.metering.meter import Sealed, active_meter, state_error
+
+_UNSEALED: Final = (str, bytes, int, float, type(None), ModuleType, io.IOBase)
+"""Values that cannot change, modules, which the guards know by their type, and streams such as ``sys.stderr``."""
+_HOLDERS: Final = (
+    *(dict, list, tuple, set, frozenset, deque, ChainMap, UserDict, UserList, MappingProxyType, SimpleNamespace),
+    *(CellType, MethodType, staticmethod, classmethod, property, functools.partial),
+)
+
+
+def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
+    """Return the objects that these modules and the application's instance lead to."""
+    namespaces = {module.__name__: vars(module) for module in modules}
+    sealed = {id(each): ("a global variable", each) for each in namespaces.values()}
+    waiting: deque[tuple[str, Any]] = deque([("self", vars(instance))])
+    for namespace in namespaces.values():
+        waiting += [(name, value) for name, value in namespace.items() if not name.startswith("__")]
+    while waiting:
+        name, value = waiting.popleft()
+        if isinstance(value, _UNSEALED) or id(value) in sealed:
+            continue
+        sealed[id(value)] = name, value
+        if isinstance(value, type):
+            if value.__module__ in namespaces:
+                waiting += [(f"{value.__name__}.{key}", each) for key, each in vars(value).items()]
+        elif isinstance(value, FunctionType):
+            if value.__module__ in namespaces:
+                parts = value.__defaults__, value.__kwdefaults__, value.__closure__, vars(value)
+                waiting += [(f"a default or a variable of {value.__name__}", each) for each in parts]
+        elif type(value) is functools.cached_property:
+            value.__class__ = _UnsealedCachedProperty
+        elif isinstance(value, _HOLDERS) or type(value).__module__ in namespaces:
+            if isinstance(value, defaultdict) and (factory := value.default_factory):
+                if getattr(factory, "func", None) is not _create_default:  # Two classes may share their modules.
+                    value.default_factory = functools.partial(_create_default, name, factory)
+            waiting += [(name, each) for each in (getattr(value, "__dict__", None), *gc.get_referents(value))]
+    return sealed
+
+
+def _create_default(name: str, factory: Callable[[], object]) -> object:
+    """Refuse to add a key to a sealed ``defaultdict``, which a mere lookup does."""
+    if active_meter():
+        raise state_error(name)
+    return factory()
+
+
+class _UnsealedCachedProperty(functools.cached_property[Any]):
+    """Keeps no value in a sealed object: the first call would take more steps than the later ones."""
+
+    def __get__(self, instance: Any, owner: type[Any] | None = None) -> Any:
+        if instance is not None and (meter := active_meter()) and id(vars(instance)) in meter.sealed:
+            return self.func(instance)
+        return super().__get__(instance, owner)

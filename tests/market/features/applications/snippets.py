@@ -1,0 +1,255 @@
+"""Bodies of methods for the tests of metering."""
+
+# ruff: noqa: E501
+
+MODULE = """
+import collections, copy, dataclasses, datetime, enum, fractions, hashlib, heapq, itertools, math, operator, random
+import time, uuid
+from decimal import Decimal
+
+CACHE, SEEN, NESTED = {}, set(), {"rates": [1, 2]}
+BIDS, COUNTER, DICE = collections.defaultdict(list), itertools.count(), random.Random(1)
+ROLES, RATE, total = {"venue", "bank", "broker", "issuer"}, Decimal("1.5"), 0
+ISIN = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
+
+
+class Colour(enum.Enum):
+    RED, GREEN, BLUE = range(3)
+
+
+@dataclasses.dataclass(frozen=True)
+class Point:
+    x: int
+    name: str = ""
+
+
+@dataclasses.dataclass
+class Basket:
+    tags: set = dataclasses.field(default_factory=set)
+    count: int = 0
+
+
+class Ranked:
+    def __init__(self, rank):
+        self.rank = rank
+
+    def __lt__(self, other):
+        return self.rank < other.rank
+
+    def __eq__(self, other):
+        return self.rank == other.rank
+
+    def __hash__(self):
+        return hash(str(self.rank))
+
+
+class Child(Ranked):
+    def __init__(self, rank):
+        super().__init__(rank + 1)
+        self.__hidden = 1
+        self.__hidden += rank
+
+    def hidden(self):
+        return self.__hidden
+
+
+SHARED = Basket()
+
+
+def remember(item, seen=[]):
+    seen.append(item)
+
+
+def make_counter():
+    calls = 0
+
+    def count():
+        nonlocal calls
+        calls += 1
+        return calls
+
+    return count
+
+
+def add_to_total():
+    global total
+    total += 1
+
+
+@functools.cache
+def fibonacci(n):
+    return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
+
+
+def branch(n):
+    return n and branch(n - 1) + branch(n - 1)
+
+
+count_calls = make_counter()
+
+
+class Base(Application):
+    orders = []
+
+    @functools.cached_property
+    def table(self):
+        return [each * each for each in range(50)]
+"""
+
+WORDS = "'red green blue cyan pink grey teal plum'.split()"
+SORTED_WORDS = ["blue", "cyan", "green", "grey", "pink", "plum", "red", "teal"]
+
+ORDINARY = [
+    "return sum(each * each for each in range(n) if each % 3)",
+    "return [a + b for a in 'abc' for b in 'xy' if a != 'b']",
+    "rows = {'a': [1]}\nrows['a'] += [2]\nrows['a'][0] *= 5\nrows['a'][1:] += [3]\nreturn rows",
+    "order = []\ndef key():\n    order.append(1)\n    return 0\nitems = [1]\nitems[key()] += 1\nreturn [items, order]",
+    "a, *b = range(4)\nreturn [a, b, {**{'x': 1}, 'y': 2}, [*b, *b], b[::-1]]",
+    "return [1 < n <= 100 != 7, n in range(10**12), 'b' not in 'abc', (1, 2) < (1, 3), n is None]",
+    "return f'{n:>{n // 20}}|{n!r}|{RATE:.2f}|' + '%5d %*s' % (10**9, 3, 'x') + '{:>{w}}'.format(10**9, w=12)",
+    "rate = RATE\nrate += 1\nreturn str((rate * n).quantize(Decimal('0.01')) + Decimal(2) ** 3)",
+    "return str(fractions.Fraction(n, 3) ** 2) + str(pow(3, 2**255, 2**255 - 19)) + str(10**30 // 7)",
+    "return [Child(n).hidden(), fibonacci(20), self.table[7], make_counter()()]",
+    "return [each.rank for each in sorted(Ranked(each * 37 % 101) for each in range(n))]",
+    "return sorted([each * 37 % 101 for each in range(n)], key=functools.cmp_to_key(lambda a, b: b - a))",
+    "return [{Ranked(each) for each in range(n)} <= {Ranked(each) for each in range(1, n + 1)}]",
+    "return list(map(str.upper, sorted(['b', 'A'], key=str.lower))) + [functools.reduce(operator.mul, [2, 3])]",
+    "return list(itertools.islice(itertools.count(5), 3)) + list(itertools.product('ab', repeat=2))",
+    "for attempt in range(10**12):\n    if attempt == n:\n        return attempt",
+    "match {'kind': 'bid', 'size': n}:\n    case {'kind': 'bid', 'size': -1 | 100 as size} if size:\n        return size",
+    "groups = collections.defaultdict(list)\ngroups['a'].append(1)\nreturn dict(groups) | dict(collections.Counter('aab'))",
+    "heap = []\nfor each in 3, 1, 2:\n    heapq.heappush(heap, each)\nreturn heapq.heappop(heap)",
+    "mine = copy.deepcopy(NESTED)\nmine['rates'].append(3)\nreturn json.dumps([mine, NESTED, CACHE.get('x')])",
+    "ring = {'name': 'a'}\nring['next'] = ring\nreturn str(ring)",
+    "return [random.Random(n).randrange(9), hashlib.sha256(b'x').hexdigest(), n.to_bytes(8), 'a,b'.split(',')]",
+    "return str(datetime.datetime.fromtimestamp(n, datetime.UTC).date() + datetime.timedelta(days=n))",
+    "basket = Basket()\nbasket.count += 1\nreturn [basket.count, isinstance(basket.tags, set), Point(1) == Point(1)]",
+    "return [bool(ISIN.fullmatch('US0378331005')), re.sub(r'\\s+', ' ', 'a  b ' * 9), re.findall(r'\\w+', 'to be ' * n)]",
+    "return bool(re.fullmatch(r'[\\w.+-]+@[\\w-]+(\\.[\\w-]+)+', 'first.last+tag@mail.example.org', flags=re.I))",
+    "return bool(re.match(r'^(?!-)(?:[a-z0-9]+-)*[a-z0-9]+(?<!x)$', 'a-slug-of-' * 20 + 'words'))",
+    "return [bool(re.fullmatch('[a-z]*', 'a' * 32_000)), bool(re.match('(?>a+)+b', 'a' * n)), re.split('(,)|;', 'a,b')]",
+    "return re.compile(r'(\\d{1,3})(?i:x)\\1').search('__12X12', 2).group()",
+    "try:\n    return 'x'.ljust('wide')\nexcept TypeError:\n    return 'refused'",
+    "def pairs():\n    yield from zip('ab', range(2))\nreturn [list(each) for each in pairs()]",
+    "@contextlib.contextmanager\ndef marked(log):\n    try:\n        yield\n    finally:\n        log.append(2)\nlog = []\nwith marked(log):\n    log.append(1)\nreturn log",
+    "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
+]
+"""Each gives the same result with and without metering."""
+
+ORDERED = {
+    f"return list(set({WORDS}))": SORTED_WORDS,
+    f"return [*frozenset({WORDS})]": SORTED_WORDS,
+    f"return ','.join({{word for word in {WORDS}}}).split(',')": SORTED_WORDS,
+    f"return list(dict.fromkeys({WORDS}).keys() - {{'x'}})": SORTED_WORDS,
+    f"return [word for word in set().union({WORDS}) | set()]": SORTED_WORDS,
+    f"return list(itertools.chain.from_iterable(map(set, [{WORDS}])))": SORTED_WORDS,
+    f"sets = collections.defaultdict(set)\nsets[1].update({WORDS})\nreturn json.loads(json.dumps(sets, default=list))['1']": SORTED_WORDS,
+    f"basket = Basket()\nbasket.tags |= set({WORDS})\nreturn [basket.tags.pop() for _ in range(8)]": SORTED_WORDS,
+    "return str([ROLES])": "[{'bank', 'broker', 'issuer', 'venue'}]",
+    "return [each.name for each in set(Colour)]": ["BLUE", "GREEN", "RED"],
+    "return [each.name for each in {Point(2, 'a'), Point(1, 'c'), Point(1, 'b')}]": ["b", "c", "a"],
+    "return list({'b', None, 2, ('a', 1), b'c'})": [None, 2, "b", b"c", ["a", 1]],
+}
+
+ENDLESS = [
+    "for _ in range(n): pass",
+    "while True: pass",
+    "while True:\n    try:\n        while True: pass\n    except BaseException:\n        pass",
+    "try:\n    while True: pass\nfinally:\n    return 1",
+    "with contextlib.suppress(BaseException):\n    while True: pass",
+    "try:\n    while True: pass\nexcept BaseException:\n    raise Reject('fine')",
+    "[0 for _ in range(n)]",
+    "branch(45)",
+    "sum(range(n))",
+    "list(enumerate(range(n)))",
+    "[*range(n)]",
+    "a, *b = range(n)",
+    "None in range(n)",
+    "'x' * n",
+    "[[0] * 20_000] * 20_000",
+    "10 ** n",
+    "1 << n",
+    "pow(7, n)",
+    "list(map(pow, [7], [n]))",
+    "x = 3\nfor _ in range(60): x *= x",
+    "x = 'ab'\nfor _ in range(60): x += x",
+    "x = [1]\nfor _ in range(60): x.extend(x)",
+    "x = [1]\nfor _ in range(60): x = [x, x]\nstr(x)",
+    "row = [0] * 20_000\nctx.store['grid'] = [row for _ in range(9_000)]",
+    "row = [0] * 20_000\nreturn [row for _ in range(9_000)]",
+    "bytes(n)",
+    "'x'.ljust(n)",
+    "str.zfill('1', n)",
+    "n.to_bytes(n)",
+    "f'{1:{n}}'",
+    "'%*d' % (n, 1)",
+    "'{:{}}'.format(1, n)",
+    "('a' * 90_000).replace('a', 'b' * 90_000)",
+    "round(5, -n)",
+    "math.factorial(n)",
+    "math.prod(range(1, 50_000))",
+    "int(Decimal('1e999999'))",
+    "fractions.Fraction('1e999999999')",
+    "hashlib.pbkdf2_hmac('sha256', b'a', b'b', 10**9)",
+    "sum(itertools.count())",
+    "max(itertools.permutations(range(20)))",
+    "list(iter(int, 1))",
+    "items = list(range(9_000))\nfor _ in range(9_000): sorted(items)",
+    "items = list(range(9_000))\nfor _ in range(9_000): -1 in items",
+    "re.match('(a+)+$', 'a' * 60 + '!')",
+    "re.compile(r'(\\w+\\s?)*$').search('a' * 60 + '!')",
+    "re.fullmatch('(a|aa)*b', 'a' * 90)",
+    "re.search('.*.*.*x', 'a' * 9_000)",
+    "re.match('(?=(a*)*b)', 'a' * 60)",
+    "def rows(ring):\n    try:\n        yield\n    finally:\n        while True: pass\nring = []\nring.append(rows(ring))\nnext(ring[0])",
+    "class Slow:\n    def __eq__(self, other):\n        while True: pass\nSlow() == 1",
+]
+"""With a large ``n``, each would take minutes, or all the memory."""
+
+STATEFUL = [
+    "CACHE['fee'] = 5",
+    "alias = CACHE\nalias.setdefault('fee', 5)",
+    "dict.update(CACHE, fee=5)",
+    "del NESTED['rates']",
+    "NESTED['rates'].append(3)",
+    "rates = NESTED['rates']\nrates += [3]",
+    "heapq.heappush(NESTED['rates'], 3)",
+    "SEEN.add(1)",
+    "ROLES.pop()",
+    "BIDS['alice'].append(1)",
+    "next(COUNTER)",
+    "for _ in COUNTER: break",
+    "DICE.random()",
+    "add_to_total()",
+    "globals()['total'] = 1",
+    "count_calls()",
+    "remember(1)",
+    "remember.calls = 1",
+    "self.orders.append(1)",
+    "type(self).count = 1",
+    "vars(self)['count'] = 1",
+    "SHARED.count += 1",
+    "SHARED.tags.add(1)",
+    "setattr(SHARED, 'count', 1)",
+    "json.count = 1",
+]
+
+UNREPEATABLE = [
+    "time.time()",
+    "datetime.datetime.now()",
+    "datetime.date.today()",
+    "random.random()",
+    "random.Random().random()",
+    "random.choice([1, 2])",
+    "uuid.uuid4()",
+    "hash('seat')",
+    "time.sleep(60)",
+    "eval('1')",
+]
+
+
+def application_of(bodies):
+    """Return the source of a class whose transaction ``run_N`` has body number N."""
+    head = "\n    @transaction\n    def run_{}(self, ctx: Context, n: int):\n        {}\n"
+    methods = [head.format(number, body.replace("\n", "\n        ")) for number, body in enumerate(bodies)]
+    return f"{MODULE}\n\nclass App(Base):{''.join(methods)}"

@@ -1,0 +1,206 @@
+"""Ordinary code keeps its results, and ordinary mistakes are harmless or refused."""
+
+import threading
+import time
+
+import pytest
+
+import p2pledger
+from p2pledger.primitives.applications import interruption
+from p2pledger.primitives.market.changes import ActivateRules, SetParameter
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.validation import Sandbox
+from tests.market.features.applications import snippets
+from tests.market.features.applications.files import write
+from tests.market.features.applications.transcript import call, count_steps, create_sandbox
+
+
+@pytest.fixture(scope="module")
+def metered(tmp_path_factory):
+    return create_sandbox(tmp_path_factory.mktemp("metered"))
+
+
+@pytest.fixture(scope="module")
+def unmetered(tmp_path_factory):
+    return create_sandbox(tmp_path_factory.mktemp("unmetered"), rules=9, check_determinism=False)
+
+
+@pytest.mark.parametrize("body", snippets.ORDINARY)
+def test_ordinary_code_has_the_same_result_with_metering(metered, unmetered, body):
+    first_steps = count_steps(metered, body)
+    assert call(metered, body) == call(unmetered, body)
+    assert count_steps(metered, body) == first_steps  # No cache has become warm.
+
+
+@pytest.mark.parametrize(("body", "expected"), snippets.ORDERED.items())
+def test_a_set_is_in_ascending_order(metered, body, expected):
+    assert call(metered, body) == expected
+
+
+@pytest.mark.parametrize("body", snippets.ENDLESS)
+def test_endless_work_exceeds_the_limit(metered, body):
+    assert count_steps(metered, body) == [200_000, "application_failed"]
+
+
+@pytest.mark.parametrize("body", snippets.STATEFUL)
+def test_state_outside_the_store_cannot_change(metered, body):
+    with pytest.raises(p2pledger.Refused, match=r"outlives the call.*ctx\.store"):
+        call(metered, body)
+
+
+@pytest.mark.parametrize("body", snippets.UNREPEATABLE)
+def test_clocks_and_random_numbers_are_refused(metered, body):
+    with pytest.raises(p2pledger.Refused, match="RuntimeError"):
+        call(metered, body)
+
+
+LOOPING = """
+CACHE = {}
+
+class App(Application):
+    @transaction
+    def loop(self, ctx: Context, rounds: int, rows: int = 0) -> int:
+        for _ in range(rounds):
+            pass
+        for row in range(rows):
+            ctx.store[row] = 1
+        return rounds
+
+    @transaction
+    def cache(self, ctx: Context) -> None:
+        CACHE["fee"] = 5
+
+    @transaction
+    def plan(self, ctx: Context) -> None:
+        ctx.wake_at(0, "spin")
+
+    @scheduled
+    def spin(self, ctx: Context) -> None:
+        while True:
+            pass
+
+    @query
+    def search(self, ctx: Context, text: str) -> bool:
+        return bool(re.match("(a+)+$", text))
+
+class Second(App):
+    pass
+
+class Stuck(App):
+    def migrate(self, ctx: Context):
+        "x" * 10**12
+"""
+
+
+@pytest.fixture
+def looping(tmp_path):
+    return write(tmp_path / "a.py", LOOPING)
+
+
+def test_wake_ups_queries_and_migrations_are_metered(looping):
+    sandbox = Sandbox(["alice"], application=looping)
+    assert sandbox.query("search", text="aaaa").value is True
+    with pytest.raises(p2pledger.Refused, match="LimitExceeded in search"):
+        sandbox.query("search", text="a" * 60 + "!")
+    with pytest.raises(p2pledger.P2PLedgerError, match="LimitExceeded"):
+        sandbox.upgrade_application(looping.replace(":App", ":Stuck"))
+    sandbox.call("plan", by="alice")
+    with pytest.raises(p2pledger.P2PLedgerError, match="LimitExceeded in spin"):
+        sandbox.advance("1s")
+
+
+def test_a_version_of_rules_9_counts_only_its_rows(looping):
+    sandbox = Sandbox(["alice"], application=looping, rules=9)
+    sandbox.call("loop", by="alice", rounds=300_000, rows=1_000)
+    sandbox.call("cache", by="alice")
+    with pytest.raises(p2pledger.Refused, match="LimitExceeded"):
+        sandbox.call("loop", by="alice", rounds=0, rows=1_001)
+
+
+def enact(sandbox, change):
+    issuer = sandbox.account("issuer")
+    proposal = Propose(issuer, bytes(16), "A change", (Option("yes", (change.encode(),)),))
+    for operation in proposal, CastVote(issuer, proposal.id, (1,)):
+        assert results_of(sandbox, [sandbox.sign([operation], "issuer")]) == ["ok"]
+    for _ in range(40):
+        sandbox.execute(sandbox.build())
+
+
+def test_a_version_of_rules_9_keeps_its_results_until_an_upgrade_meters_it(looping):
+    sandbox = Sandbox(["alice"], application=looping, rules=9, overrides={"epoch_blocks": 10})
+    enact(sandbox, ActivateRules(10))
+    assert sandbox._next_rules == 10
+    with pytest.raises(p2pledger.P2PLedgerError, match="LimitExceeded"):
+        sandbox.upgrade_application(looping.replace(":App", ":Stuck"))
+    sandbox.call("loop", by="alice", rounds=300_000)
+    sandbox.upgrade_application(looping.replace(":App", ":Second"))
+    sandbox.call("loop", by="alice", rounds=1_000, rows=1_000)
+    with pytest.raises(p2pledger.Refused, match="LimitExceeded"):
+        sandbox.call("loop", by="alice", rounds=300_000)
+
+
+def test_steps_count_towards_the_work_of_a_block(looping):
+    names = [f"member-{number}" for number in range(10)]
+    sandbox = Sandbox(names, application=looping, overrides={"view_timeout_ms": 10_000})
+    calls = [each for name in names for each in heavy_calls(sandbox, name, 2, rounds=65_000)]
+    assert results_of(sandbox.copy(), calls).count("ok") == 20
+    enact(sandbox, SetParameter("block_work", 250_000))
+    assert results_of(sandbox, calls).count("ok") == 13  # Each takes 19,300 units beyond its fixed work.
+
+
+def results_of(sandbox, transactions):
+    return [receipt.reason.title for receipt in sandbox.execute(sandbox.build(transactions)).receipts()]
+
+
+def heavy_calls(sandbox, name, count, rounds=10**9):
+    return [sandbox.sign_call("loop", by=name, rounds=rounds) for _ in range(count)]
+
+
+def test_a_flood_of_heavy_calls_leaves_room_for_another_party(looping):
+    sandbox = Sandbox(["alice", "bob"], application=looping)
+    flood = heavy_calls(sandbox, "alice", 30, rounds=60_000)
+    results = results_of(sandbox, flood + heavy_calls(sandbox, "bob", 1, rounds=60_000))
+    assert results == ["ok"] * 2 + ["block_full"] * 28 + ["ok"]
+    assert results_of(sandbox, flood[2:5]) == ["ok", "ok", "block_full"]  # The same bytes are still valid.
+
+
+def test_failed_calls_use_the_budget_and_light_ones_do_not(looping):
+    sandbox = Sandbox(["alice", "bob"], application=looping)
+    results = results_of(sandbox, heavy_calls(sandbox, "alice", 3) + heavy_calls(sandbox, "bob", 500, rounds=600))
+    assert results == ["application_failed"] * 2 + ["block_full"] + ["ok"] * 500
+
+
+def test_the_calls_of_many_parties_take_a_quarter_of_a_view(looping):
+    names = [f"member-{number}" for number in range(20)]
+    sandbox = Sandbox(names, application=looping, overrides={"view_timeout_ms": 1_000})
+    results = results_of(sandbox, [each for name in names for each in heavy_calls(sandbox, name, 2)])
+    assert results.count("application_failed") == 13  # 250 ms, at 20 ms each.
+    assert results[8:10] == ["application_failed", "block_full"]  # The second half serves one call of each party.
+
+
+def test_under_rules_9_a_block_has_no_budget_of_steps(looping):
+    sandbox = Sandbox(["alice"], application=looping, rules=9)
+    calls = [sandbox.sign_call("loop", by="alice", rounds=0, rows=900) for _ in range(8)]
+    assert results_of(sandbox, calls) == ["ok"] * 8
+
+
+@pytest.mark.parametrize("swallowed", [(), BaseException])
+def test_an_overdue_run_is_interrupted_and_its_caller_is_not(monkeypatch, metered, swallowed):
+    monkeypatch.setattr(interruption, "MAX_RUN_S", 0)
+    watchdog, until_s = threading.Thread(target=interruption.interrupt_overdue), time.monotonic() + 30
+
+    def spin():
+        try:
+            watchdog.start()
+            while time.monotonic() < until_s:
+                pass
+        except swallowed:
+            return
+
+    with pytest.raises(interruption.TookTooLong):
+        interruption.call_interruptibly(spin)
+    watchdog.join()
+    assert time.monotonic() < until_s
+    assert interruption.call_interruptibly(int) == 0
+    interruption.interrupt_overdue()
+    assert call(metered, snippets.ORDINARY[0]) > 0

@@ -1,0 +1,53 @@
+"""Runs every snippet, and prints its steps and the state root after it. Other interpreters run this module."""
+
+import json
+import tempfile
+from pathlib import Path
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.applications.running import CALL_STEPS, code_in_force, run
+from p2pledger.market.rule import Refused
+from p2pledger.primitives.applications.metering.meter import Meter
+from p2pledger.validation import Sandbox
+from tests.market.features.applications import snippets
+
+HEAD = "import contextlib, functools, json, re\nfrom p2pledger.application import *\n"
+HUGE = 30_000_000_000_000
+ARGUMENTS = {
+    **dict.fromkeys([*snippets.ORDINARY, *snippets.ORDERED, *snippets.STATEFUL, *snippets.UNREPEATABLE], 100),
+    **dict.fromkeys(snippets.ENDLESS, HUGE),
+}
+METHODS = {body: f"run_{number}" for number, body in enumerate(ARGUMENTS)}
+
+
+def create_sandbox(folder, **options):
+    (path := Path(folder) / "snippets_application.py").write_text(HEAD + snippets.application_of(ARGUMENTS))
+    return Sandbox(["alice"], application=f"{path}:App", **options)
+
+
+def call(sandbox, body):
+    return sandbox.call(METHODS[body], by="alice", n=ARGUMENTS[body]).value
+
+
+def count_steps(sandbox, body):
+    books, meter = Books(sandbox.state), Meter(CALL_STEPS)
+    code = code_in_force(books, sandbox._place)
+    try:
+        run(books, sandbox._place, code, code.methods[METHODS[body]], {"n": ARGUMENTS[body]}, meter, 1_024)
+    except Refused as refusal:
+        return [meter.spent, refusal.reason.title]
+    return [meter.spent, "ok"]
+
+
+def record_transcript():
+    with tempfile.TemporaryDirectory() as folder:
+        sandbox, lines = create_sandbox(folder, check_determinism=False), {}
+        for body, n in ARGUMENTS.items():
+            steps = count_steps(sandbox, body)
+            sandbox.execute(sandbox.build([sandbox.sign_call(METHODS[body], by="alice", n=n)]))
+            lines[body] = [*steps, sandbox.state.root().hex()]
+        return lines
+
+
+if __name__ == "__main__":
+    print(json.dumps(record_transcript()))
