@@ -6,8 +6,10 @@ They come from the Git history. ``make test-docs`` runs them all, and CI deals t
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -61,7 +63,7 @@ EDITS = (
         "examples/service/pay.mjs",
         "fee, [transfer]]);",
         "fee, [transfer, stamp(file.subarray(file.indexOf(encode(transfer)) + encode(transfer).length))]]);\n"
-        "function stamp(bytes) { return [49, bytes.subarray(4, 20), bytes.readBigUInt64BE(21)]; }",
+        "function stamp(bytes) { return [49, bytes.subarray(4, 20), bytes.readBigUInt64BE(21), hex('')]; }",
     ),
 )
 
@@ -89,6 +91,14 @@ def release(tmp_path_factory):
     return root
 
 
+def with_free_ports(page):
+    """Replace the fixed ports of a page's nodes, since today's page may run at the same time."""
+    fixed = re.compile(r"(?<=127\.0\.0\.1:)17\d{3}")
+    with ExitStack() as stack:
+        free = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))) for port in {*fixed.findall(page)}}
+        return fixed.sub(lambda port: str(free[port[0]].getsockname()[1]), page)
+
+
 def scripts_in(page: Path):
     return [each.script for each in commands(page.read_text("utf-8"))] if page.exists() else []
 
@@ -98,8 +108,7 @@ def test_a_page_runs(release, name, tmp_path):
     page = (release / name).read_text("utf-8")
     if scripts_in(release / name) == scripts_in(REPOSITORY / name):
         pytest.skip("today's page has the same commands, and test_documented_commands.py runs them")
-    page = page.replace("127.0.0.1:17", "127.0.0.1:27")  # Today's page may run at the same time.
-    status, output = run_all([CLEAN_UP, *commands(page)], tmp_path)
+    status, output = run_all([CLEAN_UP, *commands(with_free_ports(page))], tmp_path)
     assert status == 0, f"{name} ended with {status}:\n{output}"
 
 
