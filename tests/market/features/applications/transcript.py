@@ -1,9 +1,13 @@
 """Runs every snippet, and prints its steps and the state root after it. Other interpreters run this module."""
 
 import json
+import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
+from p2pledger.engine.directory.applications import genesis_entry
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.applications.running import CALL_STEPS, code_in_force, run
 from p2pledger.market.rule import Refused
@@ -39,8 +43,13 @@ def count_steps(sandbox, body):
     return [meter.spent, "ok"]
 
 
-def record_transcript():
-    with tempfile.TemporaryDirectory() as folder:
+def record_transcript(python):
+    """Return each snippet's steps, result and root, on the network that was founded in this version of Python."""
+
+    def name_python(*arguments):
+        return replace(genesis_entry(*arguments), python=python)
+
+    with tempfile.TemporaryDirectory() as folder, patch("p2pledger.lab.sandbox.genesis_entry", name_python):
         sandbox, lines = create_sandbox(folder, check_determinism=False), {}
         for body, n in ARGUMENTS.items():
             steps = count_steps(sandbox, body)
@@ -50,4 +59,4 @@ def record_transcript():
 
 
 if __name__ == "__main__":
-    print(json.dumps(record_transcript()))
+    print(json.dumps(record_transcript(sys.argv[1])))
