@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import sync
+from p2pledger import Refused, sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
 from tests.released.answers import answer_faults
@@ -37,3 +37,34 @@ def test_the_node_runs_its_installed_version_on_its_stored_rows(facts):
         assert [event.name for event in ledger.application_events()] == ["deposited", "upgraded", "deposited"]
         assert ledger.call("withdraw", by="alice", target="bob").value == 0
         assert [ledger.holdings(name)[CASH] for name in ("alice", "bob")] == [65, 135]
+
+
+SPINNING = """
+class Metered(Upgraded):
+    def migrate(self, ctx: Context, after):
+        key = None
+        for key, units in ctx.store.scan("held", after=after, limit=1):
+            ctx.store[key] = units + terms.BONUS
+        return key
+
+    @transaction
+    def spin(self, ctx: Context) -> None:
+        while True:
+            pass
+
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+def test_the_network_upgrades_to_a_metered_package(facts, run):
+    Path("terms.py").write_text("BONUS = 1\n")
+    Path("third.py").write_text(Path("second.py").read_text() + "import terms" + SPINNING)
+    with sync.Cluster(directory="application") as cluster:
+        run("network rules upgrade --wait", "application")
+        cluster.upgrade_application("third.py:Metered")
+        ledger = cluster.ledger("alice")
+        assert ledger.query("held", owner="alice").value == 36
+        with pytest.raises(Refused, match="LimitExceeded"):
+            ledger.call("spin", by="alice", timeout_s=20)
+    assert run("verify --installed", "application")["ok"]
