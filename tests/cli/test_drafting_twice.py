@@ -138,3 +138,25 @@ def test_a_request_beside_an_equal_open_one_needs_a_key(cluster, run):
     ledger.approve(first)
     assert run(*pay, 41, "--for-approval").code == 0
     assert run(*pay, 41, "--for-approval", "--once", "F-4").code == 0
+
+
+def test_a_request_signs_a_posting_that_has_its_key(cluster):
+    ledger = cluster.ledger()
+    if ledger.client.genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    draft = ledger.draft("trade", seller=A, buyer=B, security=BOND, quantity=3, price=f"9 {CASH}", once="T-9")
+    posted = ledger.post(draft, by=A, sign=False)
+    ledger.approve(ledger.request_approval([("sign_draft", {"draft": posted.id, "by": A})], once="T-9"))
+    assert ledger.sign_posted(posted.id, by=B).status == "executed"
+
+
+def test_a_drafts_key_is_its_authors(cluster):
+    ledger, genesis = cluster.ledger(), cluster.consortium.genesis
+    if genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    host, port = cluster.address(cluster.nodes[0])
+    sale = {"seller": A, "buyer": B, "security": BOND, "quantity": 4, "price": f"9 {CASH}"}
+    with sync.connect(host=host, port=port, genesis=genesis, keys=[cluster.consortium.keypair(B)]) as buyer:
+        ledger.submit(ledger.sign(buyer.draft("trade", **sale, once="No. 1"))).check()
+        ledger.transfer(A, B, CASH, 1, once="No. 1").check()
+        assert code_of(buyer.transfer, B, A, CASH, 1, once="No. 1") == "name_reused"

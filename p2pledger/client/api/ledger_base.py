@@ -677,10 +677,12 @@ async def build_draft(
     payer: bytes = b"",
     max_fee: int | None = None,
     once: str = "",
+    held_keys: Iterable[bytes] = (),
 ) -> Draft:
     """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee.
 
-    ``once`` is an idempotency key of the fee payer.
+    ``once`` is an idempotency key of the draft's author: the first signer with a key in ``names`` or ``held_keys``, and
+    else the fee payer. A buyer must not use up its seller's key.
     """
     from p2pledger.client.api.code.program_files import names_with_descriptions
     from p2pledger.client.api.drafting.draft_stamps import with_stamp
@@ -689,9 +691,11 @@ async def build_draft(
     accounts: tuple[bytes, ...] = (payer,) if payer else ()
     accounts += await _fetch_required_signers(client, operations, may_be_none=bool(payer))
     window = client.genesis.parameters.replay_window
-    stamped = await with_stamp(client, operations, once, accounts[0])
-    transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
     requested = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
+    local = {*names.keys.values(), *held_keys}
+    author = next((one for one, policy in requested.items() if local & dict(policy.keys).keys()), accounts[0])
+    stamped = await with_stamp(client, operations, once, author)
+    transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
     return Draft(transaction, requested, names=await names_with_descriptions(client, names, operations))
 
 
@@ -736,7 +740,7 @@ async def build_ledger_draft(ledger: LedgerBase, operations: Sequence[Operation]
     names = await ledger._resolver.display_names(fresh=True)
 
     async def build() -> Draft:
-        draft = await build_draft(ledger.client, operations, names, once=once)
+        draft = await build_draft(ledger.client, operations, names, once=once, held_keys=ledger._resolver.keypairs)
         for account in draft.asked:
             names.name_of(account)
         draft.text()

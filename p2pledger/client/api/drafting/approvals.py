@@ -258,7 +258,7 @@ class ApprovalQueue:
             if not isinstance(operations[0], DRAFT_OPERATIONS):  # Those answer a draft that is already posted.
                 await self._read(partial(confirm_disclosure, self.client, operations, self.warn))
         unique = {draft[:16] for draft in draft_ids}
-        key = await self._key_to_hold(once, transactions)
+        key = b"" if first else await self._key_to_hold(once, transactions)
         return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique, key))
 
     async def _require_no_equal(self, by: bytes, operations: Sequence[Operation]) -> None:
@@ -278,11 +278,15 @@ class ApprovalQueue:
 
     async def _key_to_hold(self, once: str, transactions: Sequence[Sequence[Operation]]) -> bytes:
         """Return the digest of a request's key, unless the rules lack held keys, or one of its drafts needs the key."""
-        stamped = {each[-1].salt for each in transactions if isinstance(each[-1], StampDraft)}
-        if not once or key_digest(once) in stamped:
+        if not once or not await self._read(partial(self.client.signing_clock.is_in_force, Gate.HELD_KEYS)):
             return b""
-        is_in_force = await self._read(partial(self.client.signing_clock.is_in_force, Gate.HELD_KEYS))
-        return key_digest(once) if is_in_force else b""
+        key, drafts = key_digest(once), PostedDrafts(self.client, (), self.names, self._timeout_s)
+        for operations in transactions:
+            first = operations[0]
+            drafted = (await drafts.get(first.draft)).operations if isinstance(first, SignDraft) else operations
+            if any(isinstance(each, StampDraft) and each.salt == key for each in drafted):
+                return b""
+        return key
 
     async def find_repeated(self, who: str, once: str, content: bytes) -> ApprovalRequest | None:
         """Return an account's complete request with this key and content, without building its steps again."""
