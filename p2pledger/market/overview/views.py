@@ -96,7 +96,7 @@ _ALL: Final = (
     View(
         "open_actions",
         open_actions.open_actions,
-        (AssetName("asset"), Reference("action", optional=True)),
+        (AssetName("asset", optional=True), Reference("action", optional=True)),
         Visibility.PUBLIC,
     ),
     *(each for feature in FEATURES for each in feature.views),

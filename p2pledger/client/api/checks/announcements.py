@@ -18,13 +18,19 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from p2pledger.client.api.checks.open_actions import Action, decode_terms, fetch_open_actions
-from p2pledger.client.api.checks.registers import confirm_action, confirm_servicing, is_same_event, kind_text
+from p2pledger.client.api.checks.registers import (
+    confirm_action,
+    confirm_servicing,
+    confirm_withdrawal,
+    is_same_event,
+    kind_text,
+)
 from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
+from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond, WithdrawAction
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
@@ -68,6 +74,8 @@ async def with_checked_announcements(
             await confirm_action(client, operation, operations)
         elif isinstance(operation, ServiceBond):
             await confirm_servicing(client, operation, operations)
+        elif isinstance(operation, WithdrawAction):
+            await confirm_withdrawal(client, operation, operations)
     return checked
 
 

@@ -13,7 +13,15 @@ if TYPE_CHECKING:
     from p2pledger.primitives.schema.schemas import Operation
 
 ANNOUNCING: Final = frozenset(
-    {"AnnounceAction", "AnnounceReorganisation", "CallVote", "OpenCampaign", "OpenOffering", "ServiceBond"}
+    {
+        "AnnounceAction",
+        "AnnounceReorganisation",
+        "CallVote",
+        "OpenCampaign",
+        "OpenOffering",
+        "ServiceBond",
+        "WithdrawAction",
+    }
 )
 BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})
 PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})

@@ -19,13 +19,14 @@ from p2pledger.client.api.preparing.names import all_decimals
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
+from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond, WithdrawAction
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.schema.amendments import encode_terms, term_fields
 from p2pledger.primitives.text.dates import day_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
+    from p2pledger.primitives.responses.amendments import OpenActions
     from p2pledger.primitives.responses.queries import AssetLine
     from p2pledger.primitives.schema.schemas import Operation
 
@@ -33,6 +34,7 @@ _OWN_TO_A_REGISTER: Final = ("TENDER", "PARTIAL_CALL")
 _CHANGE_THE_UNIT: Final = ("SPLIT", "STOCK_DIVIDEND")
 _INSTRUMENT_BYTES: Final = 12
 _MAX_REGISTERS: Final = 256
+_WITHDRAWAL_REMEDY: Final = "Withdraw it in all registers in one transaction, or accept the risk for all but the last"
 _SECURITY: Final = re.compile(r"\b([A-Z]{2}[A-Z0-9]{9}[0-9])@\w+", re.IGNORECASE)
 _REMEDY: Final = "Send it for all registers in one transaction: with --all-registers, or with all_of in Python"
 
@@ -89,6 +91,28 @@ async def confirm_action(client: Client, action: Action, together: Sequence[Oper
         elif _proceeds(action, decimals) not in proceeds:
             risk = f"the {event} gives the holders of {asset_text(other)} another amount or ratio"
             confirm_risk(risk, "Give all registers the same terms")
+
+
+async def confirm_withdrawal(client: Client, withdrawal: WithdrawAction, together: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if another register would keep an action that this one loses."""
+    [own] = (await fetch_open_actions(client, [b""], withdrawal.action)).values()
+    action = next((decode_terms(line) for line in own.lines if line.action == withdrawal.action), None)
+    if action is None or action.kind.name in _OWN_TO_A_REGISTER:
+        return
+    withdrawn = {each.action for each in together if isinstance(each, WithdrawAction)}
+
+    def keeps_event(asset: bytes, found: OpenActions) -> bool:
+        kept = [decode_terms(line) for line in found.lines if line.action not in withdrawn]
+        kept += [each for each in together if isinstance(each, Action) and each.asset == asset]
+        return any(is_same_event(each, action) for each in kept)
+
+    if keeps_event(action.asset, own):  # It was a second one, or is replaced.
+        return
+    siblings = await _fetch_siblings(client, action.asset, with_empty=action.kind.name in _CHANGE_THE_UNIT)
+    for other, found in (await fetch_open_actions(client, [each.asset for each in siblings])).items():
+        if keeps_event(other, found):
+            event = f"{kind_text(action)} on {day_text(action.record_day)}"
+            confirm_risk(f"the {event} would stay announced for {asset_text(other)}", _WITHDRAWAL_REMEDY)
 
 
 async def confirm_servicing(client: Client, bond: ServiceBond, together: Sequence[Operation]) -> None:

@@ -271,3 +271,23 @@ def test_only_an_ordinary_share_may_be_priced_far_above_its_face_value(cluster, 
         market.publish_value(**value).check()
     else:
         assert refusal(market.publish_value, **value) == "risk_not_accepted"
+
+
+@pytest.mark.parametrize(("name", "terms"), [("announce_action", dividend), ("announce_reorganisation", split)])
+def test_an_action_is_withdrawn_in_all_registers(cluster, name, terms):
+    ledger = cluster.ledger()
+    share, withdraw = security(ledger), ledger.market.withdraw_action
+    assets = share, security(ledger, share.replace("CSDC", "CCDC"))
+
+    def announce():
+        ledger.all_of([(name, terms(each)) for each in assets]).check()
+        lines = [line for each in assets for line in ledger.client.actions(asset_id(each)).statement.lines]
+        return [line.action for line in lines if line.status == "announced"]
+
+    ledger.all_of([("withdraw_action", {"action": each}) for each in announce()]).check()
+    first, last = announce()
+    with pytest.raises(InvalidInput, match=f"would stay announced for {assets[1]}"):
+        withdraw(action=first)
+    with accept_risk():
+        withdraw(action=first).check()
+    withdraw(action=last).check()
