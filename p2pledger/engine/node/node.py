@@ -711,8 +711,10 @@ class Node:
         limits, above = limits_of(self.parameters), self.chain.parent(entry)
         stored = [read_if_intact(self.batch, digest) for digest in entry.block.digests]
         batches = [core.scan_batch(data, self.genesis.network_id, limits) for data in stored if data is not None]
-        before = self.certified and self.certified[0] if entry is self.chain.root else above and above.outcome
-        parent = before.version if before and len(batches) == len(stored) else None
+        before = None if above is None else above.outcome
+        if entry is self.chain.root and self.certified is not None:
+            before = self.certified[0]
+        parent = None if before is None or len(batches) < len(stored) else before.version
         return self.application.explain_divergence(parent, batches, entry.block.header, self._spec, entry.outcome)
 
     def _log_divergence(self, block_id: bytes) -> None:

@@ -25,7 +25,7 @@ def test_the_example_keeps_its_invariant(seed):
 
 
 def test_a_planted_nondeterminism_is_named(tmp_path):
-    text = run_with(tmp_path, '"ticket": number}', '"ticket": number, "code": hash(seat)}')
+    text = run_with(tmp_path, '"ticket": number}', '"ticket": number, "code": seat.__hash__()}')
     assert "not deterministic" in text
     assert "the key ('seat', " in text
 
