@@ -45,7 +45,7 @@ from p2pledger.market.conditions.parties import powers_need_votes
 from p2pledger.primitives.chain.activation import rules_message
 from p2pledger.primitives.chain.retired_rules import is_retired, upgrade_notice
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.governance import Propose
@@ -65,8 +65,12 @@ class Upgrade:
 
     def __init__(self, remote: RemoteNetwork, client: Client, target: int, report: Callable[[str], object]) -> None:
         self._remote, self._client, self._target, self._report = remote, client, target, report
-        stored = stored_nodes(remote.directory).values()
-        self._node_keys = {seat.name: load_node_key(remote.directory, seat) for seat in stored}
+        self._node_keys: dict[str, Keypair] = {}
+        for seat in stored_nodes(remote.directory).values():
+            try:
+                self._node_keys[seat.name] = load_node_key(remote.directory, seat)
+            except BadConfiguration as error:  # The other keys may be enough.
+                report(f"warning: {error}")
         keypairs = [*remote.consortium.member_keys.values(), *self._node_keys.values()]
         self._ledger = Ledger(client, keypairs, remote.ahead_ms)
 

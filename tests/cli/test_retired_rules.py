@@ -1,5 +1,6 @@
 """A network on retired rules is read and upgraded, but does no business. No user founds one."""
 
+import time
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
@@ -8,6 +9,8 @@ import trio
 
 from p2pledger import InvalidInput, connect, sync
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.engine.directory.config import KEY_FILE
+from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.names import asset_id, genesis_account_id
@@ -21,6 +24,13 @@ from tests.services.web.conftest import served
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
 COMMAND = "p2pledger network rules upgrade"
+WORKLOAD = f"""
+from p2pledger.lab.load.workload import Request
+
+async def pay(setup):
+    while True:
+        yield Request.of("transfer", source="broker-3", target="broker-4", asset="{CASH}", amount=1)
+"""
 
 
 @contextmanager
@@ -164,6 +174,35 @@ def test_a_proposal_with_a_further_change_gets_no_vote(tmp_path, p2pledger):
         assert p2pledger("network", "rules", "upgrade", "--to", 9, "--wait", *place).values["in_force"] == 9
         rider = cluster.ledger().client.proposal(1).statement
         assert [voter.ranking for voter in rider.voters] == [None, None]
+
+
+@pytest.mark.slow
+def test_a_damaged_node_does_not_keep_a_cluster_on_retired_rules(tmp_path):
+    with old_cluster(tmp_path, 8, validators=4) as cluster:
+        last = cluster.nodes[-1]
+    (tmp_path / "nodes" / last / KEY_FILE).write_text("{")
+    with sync.Cluster(directory=tmp_path, processes=False) as cluster:
+        cluster.ledger().transfer("broker-1", "broker-2", BOND, 1).check()
+
+
+@pytest.mark.slow
+def test_a_node_that_has_missed_the_upgrade_refuses_no_business(tmp_path, p2pledger):
+    with old_cluster(tmp_path, 8, validators=4) as cluster:
+        first, *others = cluster.nodes
+        client = cluster.client()  # It is at the first node, and may move.
+        cluster.cut([first], others)
+        assert p2pledger("network", "rules", "upgrade", "--wait", "--node", others[0], "-d", tmp_path).code == 0
+        time.sleep(MAX_AGE_MS / 1_000)  # Until then the node may take itself for up to date.
+        assert client.submit_and_wait([signed_transfer(cluster)])[0].ok
+
+
+@pytest.mark.slow
+def test_a_workload_without_a_setup_is_refused(tmp_path, p2pledger):
+    (script := tmp_path / "plain.py").write_text(WORKLOAD)
+    with old_cluster(tmp_path / "net", 8) as cluster:
+        words = "--workload", f"{script}:pay", "--rates", 10, "--seconds", 0.5, "--warmup", 0, "--out", tmp_path / "out"
+        done = p2pledger("bench", "load", *words, "--json", "-d", cluster.directory)
+    assert done.values.get("code") == "old_rules", done.talk
 
 
 def test_no_network_is_founded_on_retired_rules(tmp_path, p2pledger):

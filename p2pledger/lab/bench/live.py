@@ -28,6 +28,7 @@ from p2pledger.client.access.development import block_ms
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.names import rows_of_kind
+from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -156,6 +157,7 @@ async def measure_load(
     genesis = network.remote.consortium.genesis
     await network.choose_nodes()
     async with network.connect() as client:
+        await require_business_rules(client)
         settings = replace(settings, plan=await network.described(client, settings.plan))
     note = f"generator {target.generator} of {target.generators} loaded the network {genesis.name} as {network.member}"
     note += ", at real-time priority" if may_run_ahead() else ""

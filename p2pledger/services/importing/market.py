@@ -18,7 +18,7 @@ from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_names, 
 from p2pledger.client.api.preparing.prefixes import is_reserved_spelling
 from p2pledger.client.api.preparing.sub_accounts import find_sub_accounts
 from p2pledger.client.api.reading.paging import fetch_all_pages
-from p2pledger.client.api.sending.business_rules import fetch_rules_version
+from p2pledger.client.api.sending.business_rules import fetch_rules_version, require_business_rules
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
@@ -28,7 +28,6 @@ from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.conditions.retired import Horizon
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.retired_rules import refuse_business
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import Describe
@@ -99,8 +98,8 @@ class Market:
 
     async def load(self) -> None:
         client, after = self.client, b""
+        await require_business_rules(client)
         self.rules_version = await fetch_rules_version(client)
-        refuse_business(self.rules_version)
         await self._load_parties()
         while lines := (await client.assets(after=after, limit=_PAGE)).lines:
             for line in lines:

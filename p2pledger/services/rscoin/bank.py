@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
 
+from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput
@@ -116,6 +117,7 @@ class Bank:
         """
         party, chosen, unused = self._party, _shards(mintettes) if mintettes else [], _addresses(spares)
         shown, limit = list(map(receipt_of, receipts)), party.units(cover)
+        await require_business_rules(party.client)  # A later refusal would leave the period sealed.
         with locked(self._folder, "the bank"):
             scheme = await self._scheme()
             period = party.period_of(scheme)

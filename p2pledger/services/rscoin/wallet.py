@@ -13,6 +13,7 @@ from decimal import Decimal
 from pathlib import Path
 
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
@@ -177,6 +178,7 @@ class Wallet:
         require_key(once)
         if not output.amount:
             raise InvalidInput("the amount is zero", code="zero_amount")
+        await require_business_rules(self._party.client)
         async with self._current() as committee:
             earlier = [each for each in self._purse.sent if once and each.once == once and each.status != Status.LAPSED]
             sent, is_final, refusal = earlier[0] if earlier else None, bool(earlier), None

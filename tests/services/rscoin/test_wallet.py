@@ -1,6 +1,6 @@
 """Wallets and the bank, with a ledger and mintettes on real sockets, interrupted at each durable step."""
 
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from decimal import Decimal
 from functools import partial
 from itertools import count
@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from p2pledger.cluster.local import Cluster
+from p2pledger.cluster.upgrading import leave_retired_rules
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
 from p2pledger.primitives.errors import InvalidInput
@@ -19,6 +20,7 @@ from p2pledger.services.rscoin.committee import Committee, address_text
 from p2pledger.services.rscoin.party import Party
 from p2pledger.services.rscoin.protocol import RscoinFailed
 from p2pledger.services.rscoin.wallet import Wallet
+from tests.retired_rules import retired_rules_allowed
 from tests.services.rscoin.market import Market
 
 
@@ -172,3 +174,26 @@ def test_nothing_is_lost_and_nothing_is_paid_twice(tmp_path, monkeypatch):
             nursery.cancel_scope.cancel()
 
     trio.run(run)
+
+
+@pytest.mark.slow
+async def test_notes_rest_under_retired_rules(tmp_path):
+    market, options = Market(), {"processes": False, "rules": 8, "overrides": {"epoch_blocks": 6}}
+    async with AsyncExitStack() as stack:
+        with retired_rules_allowed():
+            cluster = await stack.enter_async_context(
+                Cluster(1, members=[CENTRAL_BANK], directory=tmp_path / "net", **options)
+            )
+            nursery = await stack.enter_async_context(trio.open_nursery())
+            stack.callback(nursery.cancel_scope.cancel)
+            await market.start(cluster, nursery, tmp_path)
+            await market.bank.open(list(map(address_text, market.addresses)))
+            await market.payer.issue("100")
+            await market.bank.close()
+        await refused("old_rules", market.payer.pay("broker-2", "1"))
+        await refused("old_rules", market.payer.redeem("1"))
+        await refused("old_rules", market.bank.close())
+        assert await market.held() == [100, 0]
+        await leave_retired_rules(cluster.directory)
+        await market.payee.receive((await market.payer.pay("broker-2", "1")).receipt)  # The period was not sealed.
+        assert await market.held() == [99, 1]

@@ -1,6 +1,7 @@
 """Refuses business on a network whose rules are retired (``primitives/chain/retired_rules.py``).
 
-Every tool sends through ``Submissions``, which applies this check. Services also make it when they start.
+Every tool sends through ``Submissions``, which applies this check. Services also make it when they start, and so
+does business that takes another way: RSCoin's notes and the load generator.
 """
 
 from __future__ import annotations
@@ -35,7 +36,8 @@ async def fetch_rules_version(client: Queries) -> int:
 
 async def require_business_rules(client: Queries) -> None:
     """Raise InvalidInput ``old_rules``, with the command that upgrades the network, if its rules are retired."""
-    if is_retired(client.genesis.rules):
+    if is_retired(client.genesis.rules) and is_retired(await fetch_rules_version(client)):
+        await client.final_height()  # A node that lags states its rules unchecked. This waits for it, or leaves it.
         refuse_business(await fetch_rules_version(client))
 
 
