@@ -5,7 +5,8 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.cli.oversight.orders import order_table
+from p2pledger.cli.output import listing
+from p2pledger.cli.oversight.orders import _columns as order_columns
 from p2pledger.cli.trading.tasks import break_table
 from p2pledger.lab.demo.scenario import Clock, expanded
 from p2pledger.primitives.names import asset_id, genesis_account_id
@@ -161,7 +162,8 @@ def test_a_release_is_listed_with_the_order_that_it_lifted() -> None:
     frozen = line(1, "partial_freeze", "lifted", party=people["alice"], asset=asset)
     release = line(2, "release", "executed")
     records = [OrderRecord(release, 2_000, 2_000, frozen.id, b""), OrderRecord(frozen, 1_000, 2_000, b"", release.id)]
-    _, first, second = order_table(Names(people, {asset: 2}), records).splitlines()
+    records = sorted(records, key=lambda each: each.entered_ms)
+    _, first, second = listing(records, *order_columns(Names(people, {asset: 2}), records)).splitlines()
     assert first.split("  ")[0] == "order 01010101"
     assert " 1.50 " in first
     assert "lifted by order 02020202" in first

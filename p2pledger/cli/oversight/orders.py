@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pledger.cli.options import JsonOption
-from p2pledger.cli.output import Column, command, emit, list_command, listing, print_list
+from p2pledger.cli.output import Column, command, emit, list_command, print_list
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, plain_of, state_of, time_text, who_text
 
@@ -75,11 +75,6 @@ def orders_list(
         emit("p2pledger.orders.list/1", {**state_of(answer), "lines": reported})
         return
     print_list(sorted(records, key=lambda each: each.entered_ms), *_columns(names, records))
-
-
-def order_table(names: Names, records: Sequence[OrderRecord]) -> str:
-    """Return a table of orders, the oldest first."""
-    return listing(sorted(records, key=lambda each: each.entered_ms), *_columns(names, records))
 
 
 def _columns(names: Names, records: Sequence[OrderRecord]) -> tuple[Column[OrderRecord], ...]:

@@ -146,18 +146,6 @@ class RecoveredState:
         """Return the state for a network's first start."""
         return cls(BlockRef.of(genesis.header))
 
-    @classmethod
-    def from_records(cls, final: BlockRef, records: Iterable[Record]) -> RecoveredState:
-        """Build the state from the records of earlier ``Persist`` effects, in any order. Other records are ignored."""
-        promises: list[SigningPromise] = []
-        blocks: dict[bytes, Block] = {}
-        for record in records:
-            if isinstance(record, VoteRecord) and record.kind == SEAL:
-                promises.append(SigningPromise.decode(record.data))
-            elif isinstance(record, BlockRecord) and record.height > final.height:
-                blocks.setdefault(record.id, Block.decode(record.data))
-        return cls(final, tuple(promises), tuple(blocks.values()))
-
 
 class ChainEngine(Engine):
     """An engine of the chain family. ``ask`` returns the eligible producers after an executed block, else None.
@@ -273,11 +261,6 @@ class ChainEngine(Engine):
     def view(self) -> int:
         """The current slot; under proof of work, the height being mined."""
         return max(0, self._clock.slot(self._now_ms)) if self._rule.slotted else self._head.ref.height + 1
-
-    @property
-    def is_producer(self) -> bool:
-        """Whether this engine produces blocks. If False, it only observes."""
-        return self._producer is not None
 
     @property
     def has_work(self) -> bool:

@@ -103,7 +103,7 @@ class Mesh:
         self._warn = warn
         # All neighbours may push at once, and a payload refused for lack of shared room would be lost.
         self._relay = Relay(
-            keypair.public_key, relays=False, timeout_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
+            keypair.public_key, relays=False, timeout_ms=_RELAY_TIMEOUT_MS, bans=False, max_incomplete_bytes=inf
         )
         self._relay.is_caching = False
         self._is_ordered = is_ordered
@@ -382,7 +382,6 @@ class Mesh:
         return valid
 
     def _disconnect_sender(self, delivery: Delivery, fault: PeerFault) -> None:
-        self._relay.reject(delivery)
         self.links.disconnect_for_fault(delivery.source, fault)
         self._forget_closed()
 

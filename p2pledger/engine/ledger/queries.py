@@ -69,14 +69,6 @@ def native_balance(version: Readable, account: bytes) -> int:
     return 0 if row is None else Native.decode(row).free
 
 
-def stakes_owned_by(version: Readable, account: bytes) -> Iterator[tuple[bytes, Stake]]:
-    """Yield (identifier, stake) of an account's stakes, by identifier. It reads the whole table."""
-    for identifier, row in rows(version, Table.STAKES):
-        stake = Stake.decode(row)
-        if stake.account == account:
-            yield identifier, stake
-
-
 def check_native_supply(version: Readable) -> list[str]:
     """Return a message for each inconsistency in the native money; an empty list if there is none.
 

@@ -195,10 +195,6 @@ class AddressBook:
         return self._entries.get(endpoint)
 
     @property
-    def new_count(self) -> int:
-        return len(self._entries) - self.tried_count
-
-    @property
     def tried_count(self) -> int:
         return sum(len(bucket) for bucket in self._tried.values())
 

@@ -102,7 +102,6 @@ class RelayCounters:
     published: int = 0
     delivered: int = 0
     duplicates: int = 0
-    duplicate_bytes: int = 0
     forwarded: int = 0
     served: int = 0
     asked: int = 0
@@ -175,7 +174,7 @@ class Relay:
     """The relay of one node. The caller must empty ``out`` after each call.
 
     ``relays`` enables forwarding, which a full mesh does not need. ``degree`` is the number of neighbours that get
-    pushes. ``patience_ms`` is the time that a neighbour has to deliver a requested payload. ``shuns`` ignores
+    pushes. ``timeout_ms`` is the time that a neighbour has to deliver a requested payload. ``bans`` ignores
     neighbours with a low score. ``max_incomplete_bytes`` bounds the incomplete payloads of all neighbours together;
     each also has its own limit.
     """
@@ -187,14 +186,14 @@ class Relay:
         relays: bool,
         degree: int = 6,
         timeout_ms: int = _TIMEOUT_MS,
-        shuns: bool = True,
+        bans: bool = True,
         max_incomplete_bytes: float = _MAX_INCOMPLETE_BYTES,
     ) -> None:
         self._key = key
         self._is_forwarding = relays
         self._degree = degree
         self._timeout_ms = timeout_ms
-        self._ban_threshold = _BAN_THRESHOLD if shuns else -inf
+        self._ban_threshold = _BAN_THRESHOLD if bans else -inf
         self._max_incomplete_bytes = max_incomplete_bytes
         self._draw_count = 0
         self.neighbours: dict[bytes, Neighbour] = {}
@@ -308,28 +307,18 @@ class Relay:
 
     def accept(self, delivery: Delivery) -> None:
         """Mark a delivered payload as valid, and forward it if this node relays."""
-        if self._is_forwarding:
-            # The others have heard of a large payload by its head.
-            self.push(delivery, self._mesh_keys() if len(delivery.data) <= MAX_SMALL_PAYLOAD_BYTES else ())
-
-    def push(self, delivery: Delivery, keys: Iterable[bytes]) -> None:
-        """Send a delivered payload to these neighbours unless they have it, and announce it to the others."""
         kept = self._cache.get(delivery.id)
-        if kept is None:
+        if not self._is_forwarding or kept is None:
             return
         self._to_announce[0].append(delivery.id)
-        for key in keys:
+        # The others have heard of a large payload by its head.
+        for key in self._mesh_keys() if len(delivery.data) <= MAX_SMALL_PAYLOAD_BYTES else ():
             neighbour = self.neighbours[key]
             if delivery.id not in neighbour.known:
                 neighbour.mark_known(delivery.id)
                 self.counters.forwarded += 1
                 for message in kept.messages:
                     self._send(key, message, bulk=True)
-
-    def frames_of(self, identifier: bytes) -> tuple[Message, ...]:
-        """Return the messages that carry a cached payload; none if it has left the cache."""
-        kept = self._cache.get(identifier)
-        return () if kept is None else kept.messages
 
     def reject(self, delivery: Delivery) -> None:
         """Mark a delivered payload as invalid: do not forward it, and lower its sender's score."""
@@ -345,7 +334,6 @@ class Relay:
         neighbour.mark_known(identifier)
         if self._was_seen(identifier):
             self.counters.duplicates += 1
-            self.counters.duplicate_bytes += len(data)
             return []
         self._cache_payload(identifier, (Payload(topic, data),), len(data))
         self._reward_first_delivery(neighbour)
@@ -382,7 +370,6 @@ class Relay:
         coming = self._incomplete.get(piece.id)
         if coming is None or piece.index in coming.pieces:
             self.counters.duplicates += 1
-            self.counters.duplicate_bytes += len(piece.data)
             return []
         expected = coming.head.pieces[32 * piece.index : 32 * piece.index + 32]
         # The last one is what is left: of no other length can the whole be what the head says.

@@ -45,7 +45,7 @@ class Client:
     ended: Callable[[Order, int], None]
     follows: bool = False
     """Whether the client wants status updates before its orders are final."""
-    patience_us: int = _TIMEOUT_US
+    timeout_us: int = _TIMEOUT_US
     outcomes: dict[str, int] = field(default_factory=dict)
     """The number of finished orders by reason."""
     _at: int = 0
@@ -196,14 +196,14 @@ class Client:
     def _watch(self) -> None:
         if not self._is_watching:
             self._is_watching = True
-            self.world.after(self.patience_us, self._look)
+            self.world.after(self.timeout_us, self._look)
 
     def _look(self) -> None:
         self._is_watching = False
         if not self._open:
             return
         self._watch()
-        overdue = [s for s in self._open.values() if self.world.now_us - s.since_us >= self.patience_us]
+        overdue = [s for s in self._open.values() if self.world.now_us - s.since_us >= self.timeout_us]
         if not overdue:
             return
         for standing in overdue:

@@ -170,7 +170,7 @@ class Run:
             chance = stream(seed, "client", name)
             client = Client(self.world, name, keypair, nodes, chance, self._order_ended, follows=index % 2 == 0)
             if not scenario.assumption.is_final_at_once:
-                client.patience_us = 2_000 * scenario.interval_ms * scenario.depth
+                client.timeout_us = 2_000 * scenario.interval_ms * scenario.depth
             self.clients.append(client)
         self.byzantine_nodes: dict[str, PeerLike] = {}
         """The running Byzantine peers, by name."""

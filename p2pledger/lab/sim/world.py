@@ -21,7 +21,7 @@ from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
 
-_REDIAL_MOST_US = 2_000_000
+_MAX_REDIAL_US = 2_000_000
 _CALLS = [bytes([kind.type]) for kind in (Query, Answer, MarkedAnswer)]
 """The frame types of queries and answers. Links never duplicate them, since a second answer would be a violation."""
 
@@ -85,7 +85,7 @@ class World(Schedule):
                 incarnations = one.incarnation, other.incarnation
                 self.after(3 * self.weather.latency(*pair), lambda: establish(incarnations))
             else:
-                waited_us = min(2 * waited_us, _REDIAL_MOST_US)
+                waited_us = min(2 * waited_us, _MAX_REDIAL_US)
                 self.after(waited_us // 2 + self._chance.randrange(waited_us), dial)
 
         def establish(incarnations: tuple[int, int]) -> None:

@@ -181,13 +181,6 @@ def _text(element: Element, *paths: str, under: str = "") -> str:
     return next(((found.text or "").strip() for path in paths for found in _all(element, under + path)), "")
 
 
-def read_document(body: bytes) -> Element:
-    """Return the Document of a sese.023 or sese.020. Raises Rejected for other bytes, and for an information copy."""
-    envelope = Envelope.open(body)
-    envelope.check()
-    return envelope.document
-
-
 def identity_of(document: Element) -> tuple[str, str]:
     """Return the TxId and account of a possibly invalid message, as far as they are readable.
 

@@ -16,7 +16,7 @@ from itertools import count
 from typing import Any
 
 from p2pledger import core
-from p2pledger.engine.consensus.chain import ChainEngine, RecoveredState
+from p2pledger.engine.consensus.chain import ChainEngine
 from p2pledger.engine.consensus.dpos import DposProof, DposRule
 from p2pledger.engine.consensus.eligibility import (
     DposEligibility,
@@ -63,6 +63,7 @@ from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
+from tests.engine.consensus.recovery import recover_chain
 
 NETWORK = b"chainnet"
 GENESIS_MS = 1_000
@@ -350,7 +351,7 @@ class ChainWorld:
             genesis_time_ms=GENESIS_MS,
             slot_ms=SLOT_MS,
             keypair=seat.keypair,
-            recovered=RecoveredState.from_records(final, seat.disk),
+            recovered=recover_chain(final, seat.disk),
             ask=lambda name: seat.toys[name].standing() if name in seat.toys else None,
             finality_depth=self.depth,
             max_drift_ms=DRIFT_MS,

@@ -71,6 +71,7 @@ from tests.engine.consensus.chain_world import (
     fake_ledger_of,
     make_block,
 )
+from tests.engine.consensus.recovery import recover_chain
 
 # --- a block's way --------------------------------------------------------------------------------------------------
 
@@ -445,7 +446,7 @@ def test_a_restart_at_any_point_ends_with_the_same_head(steps: int) -> None:
     first.feed(*blocks[:steps])
     final = first.engine.final
     past = tuple(BlockRef.of(block.header) for block in trunk[: max(0, final.height - 1)])
-    second = ChainHarness(recovered=replace(RecoveredState.from_records(final, records_of(first)), past=past))
+    second = ChainHarness(recovered=replace(recover_chain(final, records_of(first)), past=past))
     assert second.engine.final == final
     assert second.engine.head.height == first.engine.head.height
     assert not kinds(second.effects, Persist), "what is on the disk is not written again"
@@ -460,7 +461,7 @@ def test_after_a_restart_a_heavier_chain_below_the_final_block_is_still_detected
     first.feed(*trunk)
     final = first.engine.final
     past = tuple(BlockRef.of(block.header) for block in trunk[: final.height - 1])
-    second = ChainHarness(recovered=replace(RecoveredState.from_records(final, records_of(first)), past=past))
+    second = ChainHarness(recovered=replace(recover_chain(final, records_of(first)), past=past))
     rival = chain_on(trunk[9], 20, nonce=1)
     assert not second.stops_for(*rival)
     assert second.stops_for(block_on(rival[-1], 1))
@@ -668,10 +669,5 @@ def constant_lookup(standing: PowEligibility) -> Callable[[bytes], PowEligibilit
 
 def test_counters_and_sizes_start_at_zero() -> None:
     harness = ChainHarness(ask=constant_lookup(PowEligibility(0)))
-    assert (harness.engine.block_count, harness.engine.view, harness.engine.is_producer, harness.engine.has_work) == (
-        1,
-        1,
-        False,
-        True,
-    )
+    assert (harness.engine.block_count, harness.engine.view, harness.engine.has_work) == (1, 1, True)
     assert harness.engine.newest_blocks() == ()

@@ -18,6 +18,7 @@ from p2pledger.engine.consensus.engine import (
 from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate
+from tests.engine.consensus.recovery import recover_simplex
 from tests.engine.consensus.simplex_harness import (
     FINALISE,
     FIRST,
@@ -179,7 +180,7 @@ def test_a_validator_that_has_finalised_never_follows_the_leaders_nullify_vote()
     disk = records(node)
     node.vote(2, NULLIFY, 2)
     assert not node.voted()
-    own_vote = RecoveredState.from_records(ROOT, disk).votes
+    own_vote = recover_simplex(ROOT, disk).votes
     node = start(0, allows_passing=True, recovered=RecoveredState(ROOT, own_vote))  # The certificate is lost.
     node.propose(SECOND)
     node.vote(2, NULLIFY, 2)
@@ -200,7 +201,7 @@ def test_a_forged_nullify_vote_of_the_leader_is_not_followed(is_pass):
 
 @pytest.mark.parametrize("is_notarised", [False, True])
 def test_a_restarted_early_leader_still_ends_the_parents_view_and_proposes_once(is_notarised):
-    node = start(2, recovered=RecoveredState.from_records(ROOT, early_leader()[1]))
+    node = start(2, recovered=recover_simplex(ROOT, early_leader()[1]))
     assert node.engine.view == 1
     vote_for_parent = make_vote(KEYPAIRS, 2, NOTARISE, 1, FIRST.id)
     node.wait()
@@ -272,7 +273,7 @@ def test_a_passed_view_is_stepped_over_and_does_not_end_the_view_before_it():
     disk = records(node)
     node.vote(0, NULLIFY, 2)
     disk += records(node)
-    node = start(3, allows_passing=True, recovered=RecoveredState.from_records(ROOT, disk))
+    node = start(3, allows_passing=True, recovered=recover_simplex(ROOT, disk))
     assert node.engine.view == 1
     vote_for(node)
     assert node.all(BuildBlock) == [BuildBlock(3, PARENT, is_early=True)]

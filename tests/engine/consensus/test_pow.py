@@ -42,6 +42,7 @@ from tests.engine.consensus.chain_world import (
     make_block,
     partition_until,
 )
+from tests.engine.consensus.recovery import recover_chain
 
 KEYS = keypairs_of(2)
 GENESIS = genesis_of(KEYS)
@@ -176,7 +177,7 @@ def test_a_miner_resumes_from_its_stored_head() -> None:
     work = only(miner.build(only(miner.first, BuildBlock)), SearchNonces)
     effects = miner.step(NonceSearchDone(1, nonce_of(work)))
     records = only(effects, Persist).records
-    again = Miner(RecoveredState.from_records(START, records))
+    again = Miner(recover_chain(START, records))
     assert any(isinstance(effect, BuildBlock) for effect in again.first) or again.engine.block_count == 2
     assert again.engine.block_count == 2, "the block is judged again"
 

@@ -37,6 +37,7 @@ from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, V
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
+from tests.engine.consensus.recovery import recover_simplex
 from tests.engine.consensus.simplex_harness import (
     FINALISE,
     FIRST,
@@ -718,7 +719,7 @@ def test_a_restarted_leader_resends_its_proposal_and_makes_no_other() -> None:
     first.work()
     first.inject(BlockBuilt(1, FIRST))
     records = [record for persist in first.all(Persist) for record in persist.records]
-    harness = SimplexHarness(signer=1, recovered=RecoveredState.from_records(ROOT, records))
+    harness = SimplexHarness(signer=1, recovered=recover_simplex(ROOT, records))
     assert harness.broadcasts() == first.broadcasts()
     harness.work()
     assert harness.all(BuildBlock) == []

@@ -39,13 +39,13 @@ from p2pledger.engine.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.engine.consensus.simplex.engine import Simplex
-from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
+from tests.engine.consensus.recovery import recover_simplex
 
 SCHEMA = "p2pledger.simplex-vector/1"
 
@@ -237,7 +237,7 @@ class Player:
             network_id=bytes.fromhex(self.vector["network_id"]),
             validators=self.validators,
             keypair=None if head["seed"] is None else Keypair.from_seed(bytes.fromhex(head["seed"])),
-            recovered=RecoveredState.from_records(self.final, self.disk),
+            recovered=recover_simplex(self.final, self.disk),
             view_timeout_ms=head["view_timeout_ms"],
             view_timeout_cap_ms=head["view_timeout_cap_ms"],
             last_height=self.last_height,

@@ -45,7 +45,6 @@ from p2pledger.engine.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.engine.consensus.simplex.engine import Simplex
-from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -53,6 +52,7 @@ from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
+from tests.engine.consensus.recovery import recover_simplex
 
 NETWORK = b"testnet1"
 TIMEOUT_MS = 1_000
@@ -207,7 +207,7 @@ class World:
             validators=self.validators_in(epoch),
             last_height=self.last_height_of(epoch),
             keypair=seat.keypair,
-            recovered=RecoveredState.from_records(final, seat.disk),
+            recovered=recover_simplex(final, seat.disk),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
             quorum=self.quorum,
@@ -497,7 +497,7 @@ def all_ordered(seats: Iterable[Seat]) -> bool:
 
 def votes_on(disk: Iterable[Record]) -> list[Vote]:
     """The own votes that a disk remembers."""
-    return list(RecoveredState.from_records(BlockRef(ZERO_HASH, ZERO_HASH, 0, 0, 0, ZERO_HASH), disk).votes)
+    return list(recover_simplex(BlockRef(ZERO_HASH, ZERO_HASH, 0, 0, 0, ZERO_HASH), disk).votes)
 
 
 def broken_promise(votes: Iterable[Vote]) -> str | None:

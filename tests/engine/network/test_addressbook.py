@@ -86,9 +86,9 @@ def test_addresses_are_grouped_by_network_prefix() -> None:
 def test_advertised_addresses_are_new_and_connected_ones_are_tried() -> None:
     book = AddressBook(SECRET)
     assert book.add_reported(honest(1), honest(2), NOW_MS)
-    assert (book.new_count, book.tried_count) == (1, 0)
+    assert (len(book) - book.tried_count, book.tried_count) == (1, 0)
     book.record_success(honest(1), KEY, NOW_MS)
-    assert (book.new_count, book.tried_count) == (0, 1)
+    assert (len(book) - book.tried_count, book.tried_count) == (0, 1)
     entry = book.entry(honest(1))
     assert entry is not None
     assert entry.key == KEY
@@ -325,7 +325,7 @@ def test_a_responsive_attacker_evicts_no_responsive_peer() -> None:
     hostile_tried = sum(is_hostile(it) for it in book if _is_tried(book, it))
     assert hostile_tried <= 8 * TRIED_BUCKETS_PER_GROUP * BUCKET_SIZE
     assert book.tried_count <= MAX_TRIED
-    assert book.new_count <= MAX_NEW
+    assert len(book) - book.tried_count <= MAX_NEW
     # Half of all choices come from tried, where the attacker has some of the buckets and honest nodes all others.
     chosen = Counter(is_hostile(it) for _ in range(2_000) if (it := book.choose(now_ms, accept_any)) is not None)
     assert chosen[False] > 200

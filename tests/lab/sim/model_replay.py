@@ -38,12 +38,12 @@ from p2pledger.engine.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.engine.consensus.simplex.engine import Simplex
-from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.lab.sim.model import Model, Step, block_name
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
+from tests.engine.consensus.recovery import recover_simplex
 from tests.engine.consensus.world import (
     CAP_MS,
     NETWORK,
@@ -92,7 +92,7 @@ class Replay:
             network_id=NETWORK,
             validators=VALIDATORS,
             keypair=KEYPAIRS[node],
-            recovered=RecoveredState.from_records(self.finals[node], self.disks[node]),
+            recovered=recover_simplex(self.finals[node], self.disks[node]),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
             allows_passing=self.is_pipelined,

@@ -116,7 +116,7 @@ class Network:
             machine.start()
         world.connect_all()
         self.client = Client(
-            world, "client", market.keys["broker-0"], self.machines, self.chance, lambda *_: None, patience_us=10**13
+            world, "client", market.keys["broker-0"], self.machines, self.chance, lambda *_: None, timeout_us=10**13
         )
         for order in market.openings():
             self.client.hand_in(order)

@@ -10,8 +10,9 @@ import p2pledger
 from p2pledger.services.iso20022.elements import INCOMING
 from p2pledger.services.iso20022.example import example
 from p2pledger.services.iso20022.grammar import Group, Value
-from p2pledger.services.iso20022.incoming import Rejected, entered_request, read_document, read_request
+from p2pledger.services.iso20022.incoming import Rejected, entered_request, read_request
 from p2pledger.services.iso20022.versions import family
+from tests.services.iso20022.documents import read_document
 from tests.services.iso20022.official import schema_tree, validated
 
 XS = "{http://www.w3.org/2001/XMLSchema}"

@@ -5,9 +5,10 @@ import pytest
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.iso20022.bulk import split
 from p2pledger.services.iso20022.example import example
-from p2pledger.services.iso20022.incoming import Rejected, read_document, read_request
+from p2pledger.services.iso20022.incoming import Rejected, read_request
 from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import ADVICE
+from tests.services.iso20022.documents import read_document
 
 GOOD = example("2026-03-02").decode()
 

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote
-
-_VOTE_KINDS = (1, 2, 3)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,21 +26,6 @@ class RecoveredState:
     def at_genesis(cls, genesis: Block) -> RecoveredState:
         """Return the state for a network's first start."""
         return cls(BlockRef.of(genesis.header))
-
-    @classmethod
-    def from_records(cls, final: BlockRef, records: Iterable[Record]) -> RecoveredState:
-        """Build the state from the records of earlier ``Persist`` effects, in any order. Other records are ignored."""
-        votes: list[Vote] = []
-        certificates: list[Certificate] = []
-        blocks: list[Block] = []
-        for record in records:
-            if isinstance(record, VoteRecord) and record.kind in _VOTE_KINDS:
-                votes.append(Vote.decode(record.data))
-            elif isinstance(record, CertificateRecord):
-                certificates.append(Certificate.decode(record.data))
-            elif isinstance(record, BlockRecord):
-                blocks.append(Block.decode(record.data))
-        return cls(final, tuple(votes), tuple(certificates), tuple(blocks))
 
     def from_epoch(self, final: BlockRef, epoch: int) -> RecoveredState:
         """Return the recovered records of ``epoch`` and later epochs, for the engine that starts from ``final``."""

@@ -42,7 +42,7 @@ _PROBE_BLOCKS: Final = 200
 """The number of blocks in a probe."""
 _QUICK_SECONDS: Final = 40.0
 """Longest window of a probe in a quick measurement."""
-_PROBE_LEAST_S: Final = 20.0
+_MIN_PROBE_S: Final = 20.0
 """The shortest probe window. It takes this long to bound the backlog's slope to 1 % of the load, since the backlog
 fluctuates by a tenth of a second's load.
 """
@@ -110,10 +110,10 @@ def _probe_all(
         for number, (found, load) in enumerate(waiting):
             assert found.interval_s is not None
             warmup_s, rate = probe_warmup_s(settings, found.interval_s), found.rate_of(load.share)
-            wanted_s = max(_PROBE_LEAST_S, _PROBE_BLOCKS * found.interval_s * max(1.0, SHARE / load.share))
+            wanted_s = max(_MIN_PROBE_S, _PROBE_BLOCKS * found.interval_s * max(1.0, SHARE / load.share))
             if settings.quick:
                 wanted_s = min(_QUICK_SECONDS, wanted_s)
-            least_s = _PROBE_LEAST_S + warmup_s
+            least_s = _MIN_PROBE_S + warmup_s
             window_s = left.window_s(least_s, wanted_s + warmup_s, until_s, rate, len(waiting) - number)
             if window_s is None:
                 late.append((found, load))

@@ -65,7 +65,6 @@ class SessionConfig:
     time_zone: tzinfo = UTC
     has_portable_security_list: bool = False
     requires_face_value: bool = True
-    """None requires it once the ledger's rules have face values."""
     definitions: tuple[Definition, ...] = ()
     """The versions and hashes of its dictionary files."""
 

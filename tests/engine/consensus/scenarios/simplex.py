@@ -72,12 +72,12 @@ from p2pledger.engine.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.engine.consensus.simplex.engine import Simplex
-from p2pledger.engine.consensus.simplex.recovered import RecoveredState
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
+from tests.engine.consensus.recovery import recover_simplex
 from tests.engine.consensus.scenarios.scenario import ScenarioError
 from tests.engine.consensus.world import NETWORK, genesis_of, keypairs_of, make_block
 
@@ -136,7 +136,7 @@ class SimplexDriver:
             validators=validators,
             last_height=self._last_height(validators.epoch),
             keypair=self.keypairs[number],
-            recovered=RecoveredState.from_records(final, disk),
+            recovered=recover_simplex(final, disk),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
         )

@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 
 from p2pledger.engine.ledger.elections import dpos
 from p2pledger.engine.ledger.elections.dpos import Delegate, Schedule, shuffle_keys
-from p2pledger.engine.ledger.queries import stakes_owned_by
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.errors import PeerFault
 from tests.engine.ledger.engines import PRODUCERS, Chain, network, secret
+from tests.engine.ledger.stakes import stakes_owned_by
 from tests.market.small_market import account, key
 
 ALICE, BOB = account("alice"), account("bob")

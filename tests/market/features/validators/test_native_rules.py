@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.engine.ledger.queries import check_native_supply, native_balance, stakes_owned_by
+from p2pledger.engine.ledger.queries import check_native_supply, native_balance
 from p2pledger.engine.ledger.tables import Account, Stake, Staked, Table
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.names import stake_id
@@ -10,6 +10,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.schemas import Operation
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
+from tests.engine.ledger.stakes import stakes_owned_by
 from tests.market.small_market import BOND, STRANGER, account, altered, key
 
 ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")

@@ -7,7 +7,7 @@
 import { join } from "./bytes.js";
 import { Refused } from "./refused.js";
 
-const MOST_DEPTH = 16;
+const MAX_DEPTH = 16;
 
 export function decode(data, what) {
   const view = new DataView(data.buffer, data.byteOffset, data.byteLength);
@@ -43,7 +43,7 @@ export function decode(data, what) {
   }
 
   function array(length, depth) {
-    if (depth === MOST_DEPTH) refuse("it is nested too deeply");
+    if (depth === MAX_DEPTH) refuse("it is nested too deeply");
     if (BigInt(length) > data.length - at) refuse("it ends too early");
     return Array.from({ length: Number(length) }, () => value(depth + 1));
   }
