@@ -84,7 +84,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
         raise CannotConnect(
             f"node {name} is not accepting connections",
             where=error.where,
-            why=f"its log ends with {last}" if last else "it has never run",
+            why=f"its last logged event is '{last}'" if last else "it has never run",
             hint=STOP_HINT
             if stop_in_force(institution.node_folder)
             else "Unless it is still starting: p2pledger node run",

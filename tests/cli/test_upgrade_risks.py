@@ -47,6 +47,7 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
         refused = run(*vote, "--json")
         assert (refused.code, refused.values["code"]) == (2, "risk_not_accepted")
         assert "the quorum is 3 of 4, and 2 can run them (VENUE-A could not be asked, VENUE-B runs" in refused.data
+        assert "--accept-risk" in refused.data
         assert run("network", "proposal", "vote", 1, "no", "--by", "VENUE-B").code == 0
         assert "the ledger would halt" in run(*vote, "--accept-risk").talk
 

@@ -21,6 +21,7 @@ from p2pledger.client.access.rotated_keys import spare_keys
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.directory.config import CONFIG_FILE, load_config, load_keypair
+from p2pledger.engine.network.handshake import RELEASE_TOO_OLD
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import Endpoint, NodeRefused, RequestFailed
 from p2pledger.engine.rpc.health import Health, PeerHealth, PeerPerformance, StageLatency
@@ -187,6 +188,8 @@ def _connection_error(institution: Institution, failures: Sequence[P2PLedgerErro
             return failure
     for failure in failures:
         if failure.code == "wrong_genesis" and failure.hint:  # It says which side has to accept a restart.
+            return failure
+        if failure.code == RELEASE_TOO_OLD:
             return failure
     why = " | ".join(f"{failure.where}: {failure.why or failure.what}" for failure in failures[:4])
     hint = "Look at yours with: p2pledger node status"

@@ -267,7 +267,7 @@ def _release_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
 
 def _state_check(directory: Path, folders: list[Path], states: dict[str, tuple[str, str]]) -> list[dict[str, Any]]:
     if not states and is_institution(directory) and (last := last_message(folders[0] / LOG_FILE)):
-        found = f"{folders[0].name} does not listen; its log ends with {last}"
+        found = f"{folders[0].name} does not listen; its last logged event is '{last}'"
         return [_check("health", True, found, "unless it is still starting: p2pledger node run", warning=True)]
     unwell = {
         name: reported

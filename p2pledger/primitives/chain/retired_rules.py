@@ -13,6 +13,10 @@ from p2pledger.primitives.errors import InvalidInput
 
 _OLDEST_BUSINESS_RULES: Final = 9
 UPGRADE_COMMAND: Final = "p2pledger network rules upgrade"
+_UPGRADE_STEPS: Final = (
+    f"Each voting member runs '{UPGRADE_COMMAND}' once. "
+    "After the vote, wait for the height that 'p2pledger network rules show' gives"
+)
 
 
 def is_retired(rules_version: int) -> bool:
@@ -25,7 +29,7 @@ def refuse_business(rules_version: int) -> None:
         raise InvalidInput(
             f"the network runs rules version {rules_version}, and business needs {_OLDEST_BUSINESS_RULES} or later",
             why="older rules have faults that can misdeliver assets",
-            hint=f"Nothing was sent. To upgrade the network, each voting member runs: {UPGRADE_COMMAND}",
+            hint=f"Nothing was sent. {_UPGRADE_STEPS}",
             code="old_rules",
         )
 
@@ -46,7 +50,4 @@ def upgrade_notice(rules_version: int) -> str:
     if rules_version >= NEWEST_RULES:
         return ""
     effect = "business is refused" if is_retired(rules_version) else "known faults remain"
-    return (
-        f"rules version {rules_version} is in force, so {effect}; "
-        f"each voting member upgrades to version {NEWEST_RULES} with '{UPGRADE_COMMAND}'"
-    )
+    return f"rules version {rules_version} is in force, not {NEWEST_RULES}, so {effect}. {_UPGRADE_STEPS}"

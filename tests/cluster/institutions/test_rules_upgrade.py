@@ -1,6 +1,7 @@
 """The members of a founded network, each with only its own keys, upgrade its rules with one command each."""
 
 import json
+import os
 import subprocess
 import sys
 
@@ -12,6 +13,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.cli.commands import environment
 from tests.cluster.institutions.market import CASH, KEEPER, TIMEOUT_S, Market, issue_cash, ok, pay
 from tests.polling import wait_until
+from tests.released.history import RELEASED, environment_of, program_of
 from tests.retired_rules import retired_rules_allowed
 
 NAMES = "ABCD"
@@ -44,7 +46,9 @@ def test_each_member_runs_one_command(market: Market, rules: int) -> None:
         market.at(name, "node", "join", market.network)
     market.start(*NAMES)
     for name in NAMES:
-        assert "business is refused" in market.healthy(name)["rules_notice"]
+        notice = market.healthy(name)["rules_notice"]
+        assert "business is refused" in notice
+        assert "After the vote, wait for the height" in notice
     with retired_rules_allowed():
         issue_cash(market)
     assert market.tried("A", "tx", "transfer", "A", "B", CASH, 1, "--json").values["code"] == "old_rules"
@@ -63,3 +67,22 @@ def test_each_member_runs_one_command(market: Market, rules: int) -> None:
     wait_until(lambda: not market.healthy("D")["rules_notice"])  # A quorum was enough.
     assert market.at("D", "network", "rules", "upgrade")["in_force"] == NEWEST_RULES
     assert [line["free"] for line in market.at("B", "holdings", "B")["holdings"]] == [7]
+
+
+@pytest.mark.slow
+def test_a_member_learns_that_its_node_is_too_old(market: Market) -> None:
+    earlier = environment_of(program_of(RELEASED[-2]))
+    for words in (
+        ("node", "init", "A", "-d", "A", "--address", market.address(), *KEEPER),
+        ("network", "genesis", "draft", market.founding, "A/card.toml", "--name", "m"),
+        ("network", "genesis", "sign", market.founding, "-d", "A", "--out", "A.signature"),
+        ("network", "genesis", "assemble", market.founding, "A.signature", "--out", market.network),
+        ("node", "join", market.network, "-d", "A"),
+    ):
+        subprocess.run(
+            [sys.executable, "-m", "p2pledger", *words], cwd=market.home, env=os.environ | earlier, check=True
+        )
+    market.start("A", **earlier)
+    wait_until(lambda: market.tried("A", "holdings", "A", "--json").values["code"] == "release_too_old")
+    market.stop("A")
+    assert "its last logged event is 'ended'" in market.tried("A", "node", "status").talk

@@ -73,12 +73,8 @@ def confirm_risk(risk: str, remedy: str) -> None:
 
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for the risks of these operations, or log those that are accepted."""
-    risks = await upgrade_risks(client, operations, _log.warning)
-    if risks and not _is_risk_accepted.get():
-        hint = "Nothing was sent. Remove the cause, or make the call within p2pledger.accept_risk()"
-        raise InvalidInput("; ".join(risks), hint=hint, code="risk_not_accepted")
-    for risk in risks:
-        _log.warning(risk)
+    if risks := await upgrade_risks(client, operations, _log.warning):
+        confirm_risk("; ".join(risks), "Remove the cause")
 
 
 async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:
