@@ -32,6 +32,7 @@ if TYPE_CHECKING:
         ProvedValue,
         QueryResult,
         Rejected,
+        WakeUp,
     )
     from p2pledger.lab.determinism import InvariantBroken, Nondeterministic
     from p2pledger.market.features.applications.context import Context, Store
@@ -50,6 +51,7 @@ __all__ = [
     "Reject",
     "Rejected",
     "Store",
+    "WakeUp",
     "invariant",
     "query",
     "scheduled",
@@ -60,7 +62,7 @@ __all__ = [
 _RESULTS = "ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected"
 _HOMES = {
     **dict.fromkeys(
-        ("ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected"),
+        ("ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected", "WakeUp"),
         "client.api.code.application_results",
     ),
     **dict.fromkeys(("InvariantBroken", "Nondeterministic"), "lab.determinism"),

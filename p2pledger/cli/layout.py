@@ -423,6 +423,7 @@ _APPLICATION: Final = _group(
     Entry("call", "Call a transaction, and print its value.", "programs.application:call"),
     Entry("query", "Print the value of a query.", "programs.application:ask"),
     Entry("events", "List its events.", "programs.application:events"),
+    Entry("wake-ups", "List its waiting wake-ups.", "programs.application:wake_ups"),
     Entry("install", "Copy a version to this directory's nodes.", "programs.application:install"),
     Entry("upgrade", "Propose a new version.", "programs.application:upgrade"),
     Entry("python", "Propose its versions of Python.", "programs.application:python"),

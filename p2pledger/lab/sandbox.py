@@ -14,6 +14,7 @@ from p2pledger.client.api.code.application_results import (
     ApplicationEvent,
     CallResult,
     QueryResult,
+    WakeUp,
     decode_result,
     encode_arguments,
     events_of,
@@ -21,6 +22,7 @@ from p2pledger.client.api.code.application_results import (
     payments_of,
     refusal_of,
     result_of_query,
+    wake_ups_of,
 )
 from p2pledger.client.api.ledger_base import FieldInput, normalise_value
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
@@ -34,10 +36,10 @@ from p2pledger.engine.directory.applications import (
 )
 from p2pledger.engine.directory.applications import require_application as require_genesis_application
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
 from p2pledger.lab.determinism import InvariantBroken, Twin
 from p2pledger.market.conditions.applications import require_application
 from p2pledger.market.features.applications.invariants import broken_invariants
-from p2pledger.market.features.applications.running import FAULT_ITEM
 from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.amendments import PRESENT_TERMS
@@ -268,6 +270,13 @@ class Sandbox(Chain):
         """Return up to 500 of the application's events after the number ``after``."""
         return events_of(self._view("application_events", convert_integer(after)), after)
 
+    def application_wake_ups(self) -> list[WakeUp]:
+        """Return the application's waiting wake-ups, by number."""
+        wake_ups = wake_ups_of(page := self._view("application_wake_ups", b""))
+        while page.next:
+            wake_ups += wake_ups_of(page := self._view("application_wake_ups", page.next))
+        return wake_ups
+
     def upgrade_application(self, application: ApplicationSource) -> int:
         """Vote for a new version of the application, and return its first height.
 
@@ -316,7 +325,11 @@ class Sandbox(Chain):
     def _check_wake_ups(self, parent: core.Version) -> None:
         """Raise the exception of a wake-up, which has no caller to get it. ``upgrade_application`` reports its own."""
         for fault in self._outcome.faults:
-            if fault.item == FAULT_ITEM and not fault.reference and not require_application(Books(parent)).next_name:
+            if (
+                fault.item == APPLICATION_ITEM
+                and not fault.reference
+                and not require_application(Books(parent)).next_name
+            ):
                 what = f"a wake-up has raised {fault.summary}, in block {self.height}"
                 raise P2PLedgerError(what, why=fault.traceback, code="wake_up_failed")
 

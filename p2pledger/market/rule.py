@@ -104,6 +104,8 @@ class BlockContext:
     """The prices that this block's scheduled tasks have fixed, and that its later tasks may use again."""
     application_faults: list[Fault] = field(default_factory=list, compare=False, repr=False)
     """The exceptions that the application's methods have raised, for the node's log."""
+    application_writes: list[int] = field(default_factory=list, compare=False, repr=False)
+    """The sizes of the values that the application has written, by which the node limits its queues."""
 
     @property
     def as_of_ms(self) -> int:

@@ -51,7 +51,7 @@ The third is public."""
 OF_APPLICATIONS = (
     *("/application", "/application/events", "/application/queries/{method}", "/application/results/{id}"),
     *("/views/application", "/views/application_events", "/views/application_query", "/views/application_result"),
-    "/views/application_status",
+    *("/views/application_status", "/views/application_wake_ups", "/application/wake-ups"),
 )
 """This market's genesis names no application."""
 

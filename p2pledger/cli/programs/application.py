@@ -177,6 +177,30 @@ def events(
     )
 
 
+@list_command
+def wake_ups(query: CurrentQuery) -> None:
+    """List the wake-ups that wait for their time. Those of rules version 9 show neither number nor time."""
+    from p2pledger.client.api.code.applications import fetch_wake_ups
+    from p2pledger.primitives.applications.notation import fields_text, value_to_json
+
+    lines, names = query.read(lambda client, names: fetch_wake_ups(client))
+    if query.as_json:
+        plain = [
+            {"number": line.number, "time_ms": line.time_ms, "method": line.method}
+            | {"arguments": value_to_json(line.arguments)}
+            for line in lines
+        ]
+        emit("p2pledger.application.wake_ups/1", {"wake_ups": plain})
+        return
+    print_list(
+        lines,
+        (">number", lambda line: line.number or ""),
+        ("time", lambda line: time_text(line.time_ms) if line.time_ms else ""),
+        ("method", lambda line: line.method),
+        ("arguments", lambda line: fields_text(line.arguments, lambda account: who_text(names, account))),
+    )
+
+
 @command
 def install(
     application: _Code,

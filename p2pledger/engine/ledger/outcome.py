@@ -118,6 +118,8 @@ class Outcome:
 
     Each begins with a transaction count, as in ``dealings``.
     """
+    application_bytes: int = 0
+    """The size of the values that the application has written. A short call can write a megabyte."""
 
     def __len__(self) -> int:
         """The number of transactions."""

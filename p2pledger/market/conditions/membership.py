@@ -7,6 +7,7 @@ rules.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -14,11 +15,12 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.order_effects import is_omnibus_frozen
 from p2pledger.market.conditions.parties import SubAccount, customer_of, holder_of, party_named, same_party
 from p2pledger.market.holdings.flags import AccountFlag
-from p2pledger.market.rule import Refused
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.approvals import ExecuteApproved
 from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation, operation_name
 
@@ -76,6 +78,16 @@ def acting_for(books: Books, account: bytes) -> bytes:
     """Return the account that exercises this account's functions: its party's successor, if any, or else itself."""
     row = books.row(SuccessorRow, SuccessorRow.key(holder_of(books, account))) if is_expelled(books, account) else None
     return account if row is None else row.successor
+
+
+def is_member(books: Books, block: BlockContext, party: bytes) -> bool:
+    """Return whether a party is a founder, or a vote has admitted it. An expelled member still is one."""
+    return party in _accounts_named(block.spec.founders) or books.row(MemberRow, MemberRow.key(party)) is not None
+
+
+@lru_cache(maxsize=4)
+def _accounts_named(founders: tuple[str, ...]) -> frozenset[bytes]:
+    return frozenset(map(genesis_account_id, founders))
 
 
 def is_reader(books: Books, key: bytes) -> bool:

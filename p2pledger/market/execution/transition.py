@@ -295,7 +295,8 @@ def _execute(
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else NO_RULES
     roots = version.root(), core.receipts_root(ids, joined)
-    return Outcome(version, ids, joined, *roots, named, due, values, tuple(dealings), tuple(faults.found), tuple(calls))
+    details = values, tuple(dealings), tuple(faults.found), tuple(calls)
+    return Outcome(version, ids, joined, *roots, named, due, *details, sum(block.application_writes))
 
 
 def _deferred(signed: SignedTransaction) -> Receipt:

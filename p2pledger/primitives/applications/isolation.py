@@ -31,6 +31,7 @@ from typing import Any, Final, ParamSpec, TypeVar
 from p2pledger.primitives.applications.metering.guards import GUARDS
 from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter
 from p2pledger.primitives.applications.metering.rewriting import add_guards
+from p2pledger.primitives.applications.printing import print_safely
 
 STACK_LEVELS: Final = 400
 """The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
@@ -173,7 +174,7 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
         elif isinstance(node, ast.Lambda):
             node.body = ast.BoolOp(ast.Or(), [_call_of(_DEPTH_GUARD), node.body])
     code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
-    guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error, **GUARDS}
+    guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error, "print": print_safely, **GUARDS}
     vars(module)["__builtins__"] = vars(builtins) | {"__import__": functools.partial(_import, import_own)} | guards
     vars(module)[_VERSION_MARK] = module.__name__.partition(".")[0]
     exec(code, vars(module))

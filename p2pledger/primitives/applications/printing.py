@@ -6,6 +6,7 @@ saw that error, the validators would disagree. So such output is dropped.
 
 from __future__ import annotations
 
+import functools
 import io
 import os
 import sys
@@ -44,6 +45,7 @@ def drop_failed_output() -> None:
         setattr(sys, name, _LossyStream(getattr(sys, name) or Path(os.devnull).open("w")))  # noqa: SIM115
 
 
+@functools.wraps(print, ("__module__", "__name__", "__qualname__"))  # The meter prices it by these.
 def print_safely(*values: object, file: Any = None, **options: Any) -> None:
     """An application's ``print``. It writes escaped lines to stderr, since stdout has the data of commands."""
     target = sys.stdout if file is None else file

@@ -144,3 +144,22 @@ class EventPage:
 
     lines: tuple[EventLine, ...]
     last_event: int
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingCallLine:
+    """A waiting wake-up. ``number`` and ``time_ms`` are 0 if it was scheduled under rules version 9."""
+
+    reference: bytes
+    number: int
+    time_ms: int
+    method: str
+    arguments: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingCallPage:
+    """Waiting wake-ups. ``next`` is the cursor of the next page, and is empty on the last one."""
+
+    lines: tuple[WaitingCallLine, ...]
+    next: bytes

@@ -13,6 +13,7 @@ from p2pledger.client.api.code.application_results import (
     find_method,
     payments_of,
     signature_of,
+    wake_ups_of,
 )
 from p2pledger.market.features.applications.context import last_event
 from p2pledger.primitives.applications.notation import arguments_from_json, fields_text, value_to_json
@@ -24,7 +25,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import ApplicationInfo, CallValue, QueryValue
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Digest
-from p2pledger.primitives.schema.schemas import within
+from p2pledger.primitives.schema.schemas import OPTIONAL, within
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.services.web import chain, drafts
 from p2pledger.services.web.read_context import ReadContext
@@ -60,6 +61,25 @@ class DecodedEvents:
 
     lines: tuple[DecodedEvent, ...]
     last_event: int
+
+
+@dataclass(frozen=True, slots=True)
+class DecodedWakeUp:
+    """A waiting wake-up. ``text`` has its arguments in one line. One of rules version 9 has no number or time."""
+
+    number: int
+    time_ms: int
+    method: str
+    arguments: Any
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class DecodedWakeUps:
+    """A page of waiting wake-ups, by number."""
+
+    lines: tuple[DecodedWakeUp, ...]
+    next: bytes
 
 
 def application(context: ReadContext) -> ApplicationInfo:
@@ -105,6 +125,16 @@ def application_events(
         place = each.number, each.height, each.time_ms, each.transaction
         lines.append(DecodedEvent(*place, each.name, value_to_json(each.fields), fields_text(each.fields, name_of)))
     return DecodedEvents(tuple(lines), page.last_event)
+
+
+def application_wake_ups(context: ReadContext, after: Annotated[Digest, OPTIONAL] = b"") -> DecodedWakeUps:
+    """The application's waiting wake-ups."""
+    page, name_of = context.view("application_wake_ups", after), _account_names(context)
+    lines = []
+    for each in wake_ups_of(page):
+        arguments = value_to_json(each.arguments), fields_text(each.arguments, name_of)
+        lines.append(DecodedWakeUp(each.number, each.time_ms, each.method, *arguments))
+    return DecodedWakeUps(tuple(lines), page.next)
 
 
 async def application_call(errand: Errand) -> drafts.DraftAnswer:
@@ -156,5 +186,6 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/application/queries/{method}", application_query, _TAG),
     read("/application/results/{id}", application_result, _TAG),
     read("/application/events", application_events, _TAG),
+    read("/application/wake-ups", application_wake_ups, _TAG),
     do("POST", "/application/calls", application_call, _TAG, JSON),
 )

@@ -32,7 +32,7 @@ from typing import ClassVar
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.ledger.outcome import APPLICATION_ITEM, Outcome
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import stored_table
@@ -42,7 +42,6 @@ from p2pledger.market.conditions.money import Money as MoneyRow
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, simulate
-from p2pledger.market.features.applications.running import FAULT_ITEM
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -270,7 +269,9 @@ class Stage:
         with auditor.watching(before, time_ms, self.rules_version) if auditor else nullcontext():
             outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "scheduled task refused"
-        faults = [each for each in outcome.faults if each.item != FAULT_ITEM]  # An application's own are refusals.
+        faults = [
+            each for each in outcome.faults if each.item != APPLICATION_ITEM
+        ]  # Those are refusals.
         assert not faults, f"a rule failed: {faults[0].traceback}"
         if auditor and auditor.has_runs:
             assert execute_block(before, columns, header=at, spec=self.spec).roots == outcome.roots, "the runs differ"

@@ -1,12 +1,14 @@
 """Calls, queries and events of an application over HTTP."""
 
 import json
+from dataclasses import asdict
 from urllib.parse import quote
 
 import pytest
 
 from p2pledger.application import Account
 from p2pledger.sync import Cluster
+from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.features.applications.probe import CASH, Probe
 from tests.services.web.conftest import bearer, keypair
 
@@ -57,3 +59,14 @@ def test_refusals_carry_their_reasons(cluster, web):
     assert call(cluster, web, 400, method="put", payment={})["code"] == "malformed"
     assert web.get("application/queries/write", 400)["code"] == "application_failed"
     assert web.get("application/queries/get?arguments=[", 400)["code"] == "malformed"
+
+
+def test_a_wake_up_is_shown_alike_by_http_the_library_and_the_command(cluster, web, p2pledger):
+    web.reach(call(cluster, web, method="plan", arguments={"first": 7, "count": 1})["height"])
+    [waiting] = cluster.ledger("alice").application_wake_ups()
+    assert (waiting.number, waiting.method, waiting.arguments) == (1, "ring", {"number": 7})
+    [line] = web.get("application/wake-ups")["lines"]
+    assert (line["number"], line["method"], line["arguments"], line["text"]) == (1, "ring", {"number": 7}, "number=7")
+    listed = json.loads(p2pledger("application", "wake-ups", "--json", "-d", cluster.directory).data)
+    assert listed["wake_ups"] == [asdict(waiting)]
+    assert "number=7" in p2pledger("application", "wake-ups", "-d", cluster.directory).data

@@ -13,7 +13,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.responses.applications import EventPage, MethodLine, QueryValue
+from p2pledger.primitives.responses.applications import EventPage, MethodLine, QueryValue, WaitingCallPage
 
 
 class Rejected(Refused):
@@ -63,6 +63,16 @@ class ApplicationEvent:
 
 
 @dataclass(frozen=True, slots=True)
+class WakeUp:
+    """A waiting wake-up. ``number`` and ``time_ms`` are 0 if it was scheduled under rules version 9."""
+
+    number: int
+    time_ms: int
+    method: str
+    arguments: dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
 class ProvedValue:
     """The value under a key after the block of ``height``, or None if the key is proved absent."""
 
@@ -103,6 +113,10 @@ def events_of(page: EventPage, after: int) -> list[ApplicationEvent]:
         )
         for line in page.lines
     ]
+
+
+def wake_ups_of(page: WaitingCallPage) -> list[WakeUp]:
+    return [WakeUp(line.number, line.time_ms, line.method, decode_result(line.arguments)) for line in page.lines]
 
 
 def find_method(methods: Sequence[MethodLine], kind: str, name: object) -> MethodLine:

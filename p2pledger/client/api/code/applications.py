@@ -17,6 +17,7 @@ from p2pledger.client.api.code.application_results import (
     ApplicationEvent,
     CallResult,
     QueryResult,
+    WakeUp,
     decode_result,
     encode_arguments,
     events_of,
@@ -24,6 +25,7 @@ from p2pledger.client.api.code.application_results import (
     payments_of,
     refusal_of,
     result_of_query,
+    wake_ups_of,
 )
 from p2pledger.client.api.code.application_upgrades import wait_for_migration
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
@@ -32,7 +34,7 @@ from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.notation.values import Names
@@ -55,6 +57,19 @@ async def fetch_call_value(client: Queries, outcome: Outcome, *, is_keyed: bool)
         what = f"the call has succeeded at height {outcome.height}, but the ledger no longer has its value"
         raise P2PLedgerError(what, hint="Do not repeat it; read the state with a query", code="result_expired")
     return decode_result(answer.statement.value)
+
+
+async def fetch_wake_ups(client: Queries) -> list[WakeUp]:
+    """Return all waiting wake-ups. Their pages may be of different heights."""
+    wake_ups, after = [], b""
+    while True:
+        page = (await client.application_wake_ups(after=after)).statement
+        wake_ups += wake_ups_of(page)
+        if not page.next:
+            return wake_ups
+        if page.next <= after:
+            raise PeerFault("the cursor of the view application_wake_ups does not advance", code="malformed")
+        after = page.next
 
 
 class ApplicationCalls(LedgerBase):
@@ -138,6 +153,10 @@ class ApplicationCalls(LedgerBase):
             if page.lines or trio.current_time() >= until_s:
                 return events_of(page, after)
             await trio.sleep(_POLL_S)
+
+    async def application_wake_ups(self) -> list[WakeUp]:
+        """Return the application's waiting wake-ups, by number."""
+        return await self._read_with_retry(partial(fetch_wake_ups, self.client))
 
     async def _payments(self, pay: object) -> list[dict[str, str]]:
         async def convert(names: Names) -> list[dict[str, str]]:

@@ -10,6 +10,7 @@ from p2pledger.primitives.responses.applications import (
     CallValue,
     EventPage,
     QueryValue,
+    WaitingCallPage,
 )
 from p2pledger.primitives.schema.field_types import Digest
 
@@ -39,3 +40,8 @@ class ApplicationViews(Views):
     async def application_events(self, *, after: int = 0) -> Viewed[EventPage]:
         """Return up to 500 of the application's events after this number."""
         return await self.view(EventPage, "application_events", after)
+
+    @checks_arguments
+    async def application_wake_ups(self, *, after: bytes = b"") -> Viewed[WaitingCallPage]:
+        """Return a page of the application's waiting wake-ups. ``after`` is ``next`` of the previous page."""
+        return await self.view(WaitingCallPage, "application_wake_ups", after)

@@ -29,6 +29,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 _MAX_BLOCKS: Final = 1_024
 _MAX_WORK: Final = 32_768
 """The most transactions and tasks in the queue, beside its newest block. A queued state keeps the replaced rows."""
+_BYTES_PER_WORK: Final = 4_096
+"""The bytes of an application's values that count as one transaction."""
 _TIMEOUT_S: Final = 0.5
 """The longest time for which a start or a stop waits for the thread."""
 
@@ -41,7 +43,8 @@ class _Executed(NamedTuple):
 
     @property
     def work(self) -> int:
-        return len(self.outcome) + self.outcome.due.cost + self.outcome.due.swept.cost
+        outcome = self.outcome
+        return len(outcome) + outcome.due.cost + outcome.due.swept.cost + outcome.application_bytes // _BYTES_PER_WORK
 
 
 class IndexFeed:

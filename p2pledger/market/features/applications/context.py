@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from hashlib import sha256
-from typing import Any, Final
+from typing import Any, Final, NoReturn, cast
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
@@ -20,11 +19,10 @@ from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
     ApplicationPayment,
     LastEvent,
-    ScheduledCall,
     StoreRow,
 )
+from p2pledger.market.features.applications.wake_ups import add_wake_up, remove_wake_up
 from p2pledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
@@ -44,7 +42,7 @@ from p2pledger.primitives.applications.values import (
     encode_value,
 )
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.codec import encode
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import (
     APPLICATION_ACCOUNT,
     KEPT_EVENTS,
@@ -80,9 +78,10 @@ class Store:
     Its dicts and lists are read-only. A key or a value that the store cannot keep raises TypeError or ValueError.
     """
 
-    __slots__ = ("_books", "_may_write", "_meter")
+    __slots__ = ("_books", "_may_write", "_meter", "_writes")
 
     _books: Books
+    _writes: list[int]
     _meter: Meter
     _may_write: bool
 
@@ -165,6 +164,7 @@ class Store:
             raise TypeError("a query or an invariant cannot change the store")
         row_key = _row_key(key)
         self._meter.spend(_steps_of_row(size_bytes))
+        self._writes.append(size_bytes)
         self._books.put(StoreRow, row_key, row)
 
 
@@ -316,10 +316,11 @@ class Context:
             raise
 
     @ledger_entry
-    def wake_at(self, time_ms: int, method: str, /, **arguments: object) -> None:
+    def wake_at(self, time_ms: int, method: str, /, **arguments: object) -> int:
         """Run a ``@scheduled`` method at the start of the first later block whose time is at least ``time_ms``.
 
-        Wake-ups with the same time, method and arguments run once. Those of one time run in no particular order.
+        Return the wake-up's number, for ``cancel_wake_up``. Wake-ups run by time, and then by number.
+        Under rules version 9 it returns None, equal wake-ups run once, and those of one time have no order.
         """
         self._require_writing("wake_at")
         if type(time_ms) is not int or not 0 <= time_ms <= MAX_INTEGER:
@@ -328,18 +329,43 @@ class Context:
             raise ValueError(f"{method!r} is not the name of a @scheduled method")
         data = encode_within(check_arguments(found.line.parameters, arguments), MAX_VALUE_BYTES, "a wake-up")
         self._meter.spend(_steps_of_row(len(data)))
-        due_ms = max(time_ms, self._block.time_ms + 1)
-        reference = sha256(encode((due_ms, method, data))).digest()
+        self._block.application_writes.append(len(data))
         try:
-            schedule(self._books, due_ms, DueKind.WAKE_APPLICATION, reference)
+            return cast("int", add_wake_up(self._books, self._block, time_ms, method, data) or None)
         except Exception as error:
             _note(self._meter, error)
             raise
-        self._books.put(ScheduledCall, ScheduledCall.key(reference), ScheduledCall(method, data))
+
+    @ledger_entry
+    def cancel_wake_up(self, number: int) -> bool:
+        """Cancel the wake-up for which ``wake_at`` has returned this number. It needs rules version 10.
+
+        Return False if the wake-up has begun to run, or is cancelled already. No number is used twice.
+        """
+        self._require_writing("cancel_wake_up")
+        if type(number) is not int or not 0 < number <= MAX_INTEGER:
+            raise ValueError("a wake-up is cancelled by the number that wake_at has returned")
+        try:
+            row = remove_wake_up(self._books, number)
+        except Exception as error:
+            _note(self._meter, error)
+            raise
+        self._meter.spend(_steps_of_row(0 if row is None else len(row.arguments)))
+        return row is not None
 
     def _require_writing(self, action: str) -> None:
         if not self._may_write:
             raise TypeError(f"a query or an invariant cannot use {action}")
+
+
+class _UnnumberedContext(Context):
+    """The context before ``Gate.NUMBERED_WAKE_UPS``. It lacks ``cancel_wake_up`` even for ``hasattr``."""
+
+    __slots__ = ()
+
+    @property
+    def cancel_wake_up(self) -> NoReturn:
+        raise AttributeError("cancel_wake_up needs rules version 10")
 
 
 def create_context(
@@ -352,13 +378,15 @@ def create_context(
     payments: Mapping[bytes, int] | None = None,
 ) -> Context:
     """Return the context of one run. The public classes have no constructors, since these types are internal."""
-    context, store = object.__new__(Context), object.__new__(Store)
+    kind = Context if block.has(Gate.NUMBERED_WAKE_UPS) else _UnnumberedContext
+    context, store = object.__new__(kind), object.__new__(Store)
     context._books = store._books = books
     context._meter = store._meter = meter
     context._may_write = store._may_write = method.line.kind not in ("query", "invariant")
     context._block, context._methods, context._method, context._sender = block, methods, method, sender
     context._payments = payments or {}
     context._unaccepted = dict(context._payments)
+    store._writes = block.application_writes
     context.store = store
     return context
 

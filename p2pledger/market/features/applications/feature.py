@@ -16,12 +16,14 @@ from p2pledger.market.features.applications.rows import (
     HeldWakeUp,
     KeyedResultRow,
     LastEvent,
+    LastWakeUp,
     SavedValue,
     ScheduledCall,
     StoreRow,
 )
 from p2pledger.market.features.applications.rules import CallApplicationRule
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES, CallApplication
 from p2pledger.primitives.schema.fields import Blob, Digest, Number, Text
@@ -37,6 +39,7 @@ APPLICATIONS: Final = Feature(
         ApplicationRow,
         ApplicationVersion,
         ScheduledCall,
+        LastWakeUp,
         ApplicationEvent,
         LastEvent,
         CallResultRow,
@@ -54,6 +57,7 @@ APPLICATIONS: Final = Feature(
         View(views.QUERY_VIEW, views.application_query, _QUERY, Visibility.ALL),
         View("application_result", views.application_result, _RESULT, Visibility.NAMED),
         View("application_events", views.application_events, (Number("after_number"),), Visibility.ALL),
+        View("application_wake_ups", views.application_wake_ups, (CURSOR,), Visibility.ALL),
     ),
     indexes=(),
     invariants=(check_application,),

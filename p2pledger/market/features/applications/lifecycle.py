@@ -22,6 +22,7 @@ from p2pledger.market.features.applications.running import (
     code_in_force,
     run,
 )
+from p2pledger.market.features.applications.wake_ups import number_of
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.metering.meter import Meter
@@ -55,14 +56,18 @@ def found_application(books: Books, genesis: Genesis) -> None:
 def wake(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run a wake-up, and return its cost."""
     row = books.row(ScheduledCall, ScheduledCall.key(reference))
-    assert row is not None, "a wake-up of the application has no row"
+    if row is None:  # It was cancelled while a migration held it.
+        return 1
     books.put(ScheduledCall, ScheduledCall.key(reference), None)
     code, meter, mark = code_in_force(books, block), Meter(CALL_STEPS), books.savepoint()
     try:
         run(books, block, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
     except Refused as refusal:
         books.roll_back_in_place(mark)
-        add_event(books, block, "wake_up_failed", encode_value({"method": row.method, "reason": reason_of(refusal)}))
+        fields: dict[str, object] = {"method": row.method, "reason": reason_of(refusal)}
+        if number := number_of(reference):
+            fields["wake_up"] = number
+        add_event(books, block, "wake_up_failed", encode_value(fields))
     return cost_of(meter)
 
 

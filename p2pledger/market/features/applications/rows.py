@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, NamedTuple
+from typing import Annotated, ClassVar, NamedTuple
 
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.applications import STORE_KIND
+from p2pledger.primitives.schema.schemas import since
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,13 +34,24 @@ class ApplicationVersion(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ScheduledCall(PartRow):
-    """A wake-up, keyed by the hash of its time, method and arguments."""
+    """A waiting wake-up, keyed by its reference (``wake_ups.py``). One without a number has no ``time_ms`` either."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 35
 
     method: str
     arguments: bytes
+    time_ms: Annotated[int, since(10)] = 0
+
+
+@dataclass(frozen=True, slots=True)
+class LastWakeUp(PartRow):
+    """The number of the newest wake-up. There is at most one such row."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 40
+
+    number: int
 
 
 @dataclass(frozen=True, slots=True)

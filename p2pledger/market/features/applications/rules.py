@@ -9,6 +9,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Account, Table
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.membership import is_member
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.features.applications.context import move_payment
 from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
@@ -31,7 +32,8 @@ _MAX_FORGOTTEN_BLOCKS: Final = 64
 class CallApplicationRule:
     """Runs a transaction method of the network's application.
 
-    who may     a party, with any of its accounts; any key if the genesis says so
+    who may     a member, with any of its accounts (any party before rules version 10);
+                any key if the genesis says so
     signed by   by
     needs       an application in the genesis; no other call in the transaction; arguments of the method's types; at
                 most one payment in each asset; a method that returns, and has accepted all payments
@@ -51,6 +53,8 @@ class CallApplicationRule:
             raise Refused(Reason.NO_APPLICATION)
         if (party := party_of(books, by)) is None and not entry.is_open:
             raise Refused(Reason.UNKNOWN_PARTY)
+        if party and not entry.is_open and block.has(Gate.ONLY_MEMBERS_CALL) and not is_member(books, block, party):
+            raise Refused(Reason.NOT_PERMITTED, "only members may call this application")
         if not block.steps.admit(party or by):
             raise Refused(Reason.BLOCK_FULL)
         calls = [each for each in signed.transaction.operations if type(each) is CallApplication]

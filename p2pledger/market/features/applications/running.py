@@ -16,7 +16,7 @@ from traceback import walk_tb
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.outcome import Fault
+from p2pledger.engine.ledger.outcome import APPLICATION_ITEM, Fault
 from p2pledger.market.conditions.applications import is_migrating, require_application
 from p2pledger.market.features.applications.context import create_context, encode_within, unaccepted_payments
 from p2pledger.market.rule import BlockContext, Refused
@@ -34,7 +34,6 @@ from p2pledger.primitives.reasons import Reason
 CALL_STEPS: Final = 200_000
 QUERY_STEPS: Final = 2_000_000
 HOOK_STEPS: Final = 200_000_000
-FAULT_ITEM: Final = "application"
 _MAX_FRAMES: Final = 20
 _MAX_MESSAGE: Final = 1_000
 
@@ -119,7 +118,7 @@ def run(
         return data
     if isinstance(refusal, MethodFailed):
         reference = books.signed.id if books.signed else b""
-        block.application_faults.append(Fault(FAULT_ITEM, reference, refusal.traceback, refusal.summary))
+        block.application_faults.append(Fault(APPLICATION_ITEM, reference, refusal.traceback, refusal.summary))
     raise refusal
 
 

@@ -1,7 +1,7 @@
 """The views of an application.
 
-The ledger cannot tell whose data a row of the store is. So in a closed network, queries and events are only for the
-readers of everything. A call's result is for whoever can name its transaction, like its receipt.
+The ledger cannot tell whose data a row of the store is. So in a closed network, queries, events and wake-ups are only
+for the readers of everything. A call's result is for whoever can name its transaction, like its receipt.
 """
 
 from __future__ import annotations
@@ -25,11 +25,14 @@ from p2pledger.market.features.applications.rows import (
     ApplicationVersion,
     CallResultRow,
     KeyedResultRow,
+    ScheduledCall,
 )
 from p2pledger.market.features.applications.rules import result_lifetime_ms
 from p2pledger.market.features.applications.running import QUERY_STEPS, MethodFailed, bind_call, code_in_force, run
+from p2pledger.market.features.applications.wake_ups import number_of
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.code import ApplicationCode
@@ -49,6 +52,8 @@ from p2pledger.primitives.responses.applications import (
     QueryValue,
     UpgradePhase,
     VersionLine,
+    WaitingCallLine,
+    WaitingCallPage,
 )
 
 QUERY_VIEW: Final = "application_query"
@@ -128,6 +133,18 @@ def application_events(read: Reading, fields: Fields) -> EventPage:
         for key, row in islice(rows, EVENT_PAGE)
     ]
     return EventPage(tuple(lines), last_event(read.books))
+
+
+def application_wake_ups(read: Reading, fields: Fields) -> WaitingCallPage:
+    """A page of the application's waiting wake-ups, by number."""
+    after = cursor_of(fields)[:32]
+    _require_full_access(read)
+    _require_application(read)
+    rows = read.books.rows(ScheduledCall, after=ScheduledCall.key(after))
+    lines = (
+        WaitingCallLine(key[1:33], number_of(key[1:33]), row.time_ms, row.method, row.arguments) for key, row in rows
+    )
+    return WaitingCallPage(*page_of(lines, lambda line: line.reference, after))
 
 
 def _require_full_access(read: Reading) -> None:

@@ -43,7 +43,7 @@ def open_account(sandbox, by, key):
     return sandbox.record_id(opening)
 
 
-@pytest.mark.parametrize(("rules", "callers", "may_call"), [(10, "anyone", True), (9, "", True)])
+@pytest.mark.parametrize(("rules", "callers", "may_call"), [(10, "", False), (10, "anyone", True), (9, "", True)])
 def test_an_investor_is_no_member(rules, callers, may_call):
     sandbox = Sandbox(["alice"], application=Probe, rules=rules, callers=callers)
     account = open_account(sandbox, "issuer", KEY)

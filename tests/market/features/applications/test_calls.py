@@ -183,6 +183,10 @@ def test_a_network_without_an_application_loads_no_code(tmp_path):
 def test_a_closed_network_shows_the_store_only_to_readers_of_everything():
     closed = Sandbox(["alice"], {CASH: 1}, application=Probe, overrides={"starts_closed": 1})
     read = Reading(closed.state, closed._place, closed.keypair("alice").public_key)
-    for name, arguments in ("application_query", ("write", b"")), ("application_events", (0,)):
+    for name, arguments in (
+        ("application_query", ("write", b"")),
+        ("application_events", (0,)),
+        ("application_wake_ups", (b"",)),
+    ):
         with pytest.raises((NoView, NotEntitled), match="the application's state"):
             response_of(read, name, arguments)

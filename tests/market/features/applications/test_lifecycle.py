@@ -28,7 +28,7 @@ def test_a_failed_wake_up_is_undone_and_blocks_no_other(sandbox):
     sandbox.call("plan", by="alice", first=0, count=1, method="refund")
     sandbox.call("plan", by="alice", first=0, count=1)
     sandbox.advance("3h")
-    failure = {"method": "refund", "reason": "payout_refused: unknown_account"}
+    failure = {"method": "refund", "reason": "payout_refused: unknown_account", "wake_up": 1}
     events = {event.name: event.fields for event in sandbox.application_events()}
     assert events == {"wake_up_failed": failure, "rang": {"version": 1}}
     assert sandbox.query("get", key="refunded").value is None

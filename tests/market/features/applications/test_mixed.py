@@ -1,14 +1,17 @@
-"""Calls among fees, freezes, dividends and splits of the paid asset. The expectations come from the business rules."""
+"""Calls and wake-ups among fees, freezes, dividends and splits. The expectations come from the business rules."""
 
 import random
 from collections import Counter
 from dataclasses import replace
+from typing import NamedTuple
 
 import pytest
 
-from p2pledger.application import Account, Application, Context, Reject, transaction
+from p2pledger.application import Account, Application, Context, Reject, scheduled, transaction
 from p2pledger.engine.directory.applications import allow_applications, genesis_entry, read_application
-from p2pledger.primitives.applications.values import encode_value
+from p2pledger.market.features.applications.invariants import check_application
+from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
+from p2pledger.primitives.applications.values import decode_value, encode_value
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
 from p2pledger.primitives.names import asset_text
@@ -44,10 +47,36 @@ def swap(by, target, paid, units, rejects, rounds):
     return CallApplication(account(by), "swap", encode_value(arguments), (CallPayment(SHARE, paid),))
 
 
+class Instalments(Application):
+    """The payer funds a plan. An instalment that cannot be paid stays in the account, and a cancellation refunds."""
+
+    @transaction
+    def plan(self, ctx: Context, name: int, payee: Account, units: int, times_ms: list[int]) -> None:
+        ctx.accept(CASH_NAME, units * len(times_ms))
+        numbers = [ctx.wake_at(each, "pay_instalment", payee=payee, units=units) for each in times_ms]
+        ctx.store[name] = {"payer": ctx.sender, "units": units, "numbers": numbers}
+
+    @transaction
+    def cancel(self, ctx: Context, name: int) -> None:
+        plan = ctx.store[name]
+        ctx.pay(plan["payer"], CASH_NAME, plan["units"] * sum(map(ctx.cancel_wake_up, plan["numbers"])))
+
+    @scheduled
+    def pay_instalment(self, ctx: Context, payee: Account, units: int) -> None:
+        try:
+            ctx.pay(payee, CASH_NAME, units)
+        except Reject:
+            ctx.emit("withheld", payee=payee, units=units)
+        else:
+            ctx.emit("paid", payee=payee, units=units)
+
+
 class Market:
+    application, frozen_asset = Vault, SHARE_NAME
+
     def __init__(self, seed):
         self.chance, self.freezes, self.seen = random.Random(seed), {}, Counter()
-        code = read_application(Vault)
+        code = read_application(self.application)
         made = replace(genesis("simplex"), rules=NEWEST_RULES, application=genesis_entry(code)).check()
         allow_applications(made, code)
         self.stage = Stage.from_genesis(made)
@@ -114,7 +143,7 @@ class Market:
 
     def freeze_or_release(self):
         name = self.chance.choice([*self.freezes] * 3 + [*ACCOUNTS])
-        terms = {"power": "freeze", "account": name, "asset": SHARE_NAME, "catches_later": "on"}
+        terms = {"power": "freeze", "account": name, "asset": self.frozen_asset, "catches_later": "on"}
         if name in self.freezes:
             terms = {"power": "release", "lifts": self.freezes[name].hex()}
         order = self.operation("order", authority="regulator", approver="court", document="11" * 32, **terms)
@@ -150,6 +179,98 @@ class Market:
         self.pass_week()
         self.pass_week()
         assert self.holdings(SHARE) == {name: 2 * units for name, units in shares.items()}
+
+
+class Instalment(NamedTuple):
+    time_ms: int
+    plan: int
+    payee: str
+    units: int
+
+
+class Plans(Market):
+    """The back office's own list of the instalments that are still to be paid, as they were agreed."""
+
+    application, frozen_asset = Instalments, CASH_NAME
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        self.payers, self.waiting, self.withheld_units, self.events_read = {}, [], 0, 0
+
+    def call_method(self, by, method, paid=0, **arguments):
+        money = self.stage.books.native_balance(account(by))
+        payments = (CallPayment(CASH, paid),) if paid else ()
+        receipt = self.send(CallApplication(account(by), method, encode_value(arguments), payments), by)
+        assert self.stage.books.native_balance(account(by)) == money - LEAST_FEE
+        return receipt.succeeded
+
+    def agree(self):
+        by, payee, units = self.chance.choice(CALLERS), self.chance.choice(CALLERS[:2]), self.chance.choice((25, 40))
+        days = self.chance.choices((1, 2, 3, 9), k=self.chance.randint(1, 4))
+        times_ms = [(self.stage.now_ms // DAY_MS + each) * DAY_MS for each in days]
+        cash, name, total = self.holdings(CASH), len(self.payers), units * len(days)
+        terms = {"name": name, "payee": Account(account(payee)), "units": units, "times_ms": times_ms}
+        if is_agreed := self.call_method(by, "plan", total, **terms):
+            self.payers[name] = by
+            self.waiting += [Instalment(each, name, payee, units) for each in times_ms]
+            cash[by] -= total
+            cash["vault"] += total
+        assert is_agreed == (by not in self.freezes) or "vault" in self.freezes
+        assert self.holdings(CASH) == cash
+
+    def cancel(self):
+        if not self.payers:
+            return
+        name, by = self.chance.choice(list(self.payers.items())[-8:])
+        cash, refund = self.holdings(CASH), sum(each.units for each in self.waiting if each.plan == name)
+        if self.call_method(by, "cancel", name=name):
+            self.waiting = [each for each in self.waiting if each.plan != name]
+            cash[by] += refund
+            cash["vault"] -= refund
+            self.seen["refunded" if refund else "nothing to refund"] += 1
+        else:
+            assert self.freezes.keys() & {by, "vault"}
+        assert self.holdings(CASH) == cash
+
+    def pass_days(self):
+        cash = self.holdings(CASH)
+        self.stage.block([], (self.stage.now_ms // DAY_MS + self.chance.choice((1, 1, 3))) * DAY_MS)
+        for _ in range(3):
+            self.stage.block([], self.stage.now_ms + 1)
+        due = sorted((each for each in self.waiting if each.time_ms <= self.stage.now_ms), key=lambda each: each[0])
+        self.waiting = [each for each in self.waiting if each not in due]
+        events = [row for _, row in self.stage.books.rows(ApplicationEvent)][self.events_read :]
+        self.events_read += len(events)
+        for instalment, event in zip(due, events, strict=True):
+            assert decode_value(event.fields) == {"payee": account(instalment.payee), "units": instalment.units}
+            if event.name == "paid":
+                assert "vault" not in self.freezes
+                cash[instalment.payee] += instalment.units
+                cash["vault"] -= instalment.units
+            else:
+                assert self.freezes.keys() & {instalment.payee, "vault"}
+                self.withheld_units += instalment.units
+            self.seen[event.name] += 1
+        self.seen["equal"] += len(due) - len({each._replace(plan=0) for each in due})
+        assert self.holdings(CASH) == cash
+        assert cash["vault"] == self.withheld_units + sum(each.units for each in self.waiting)
+        assert sum(1 for _ in self.stage.books.rows(ScheduledCall)) == len(self.waiting)
+        assert list(check_application(self.stage.books.state)) == []
+
+
+@pytest.mark.quick_cases("0")
+@pytest.mark.parametrize("seed", range(4))
+def test_each_instalment_is_paid_withheld_or_refunded_once_and_in_order(seed):
+    plans = Plans(seed)
+    steps = [plans.agree] * 50 + [plans.cancel] * 20 + [plans.pass_days] * 20 + [plans.freeze_or_release] * 14
+    plans.chance.shuffle(steps)
+    for number, step in enumerate(steps + [plans.pass_days] * 9):
+        step()
+        while plans.freezes and number % 15 == 0:  # Long freezes would leave little business to check.
+            plans.freeze_or_release()
+    plans.stage.add_up()
+    assert not plans.waiting
+    assert all(plans.seen[each] for each in ("paid", "refunded", "equal")), plans.seen
 
 
 @pytest.mark.slow

@@ -34,6 +34,22 @@ def chatty():
     return Sandbox(["alice"], application=Chatty)
 
 
+def test_a_print_is_escaped_and_stays_out_of_stdout(chatty, capsys):
+    assert chatty.call("note", by="alice", text=FORGERY).value == f"{FORGERY}!"
+    assert capsys.readouterr() == ("", f"application: got {ESCAPED}\napplication: paid\n")
+
+
+@pytest.mark.parametrize("fault", ["closed", "ascii", "missing"])
+def test_a_print_that_cannot_be_written_changes_no_result(chatty, monkeypatch, fault):
+    stream = None if fault == "missing" else io.TextIOWrapper(io.BytesIO(), "ascii")
+    if fault == "closed":
+        stream.close()
+    with monkeypatch.context() as patched:
+        patched.setattr(sys, "stdout", stream)
+        patched.setattr(sys, "stderr", stream)
+        assert chatty.call("note", by="alice", text="é").value == "é!"
+
+
 CHILD = """
 import os, pprint, sys
 from p2pledger.engine.server.hosting.children import claim_stdout

@@ -82,7 +82,7 @@ REASONS = {
         "offerings": "Subscriber",
         "cap_table": "CompanyRow",
         "programs": "Quota WakeUp",
-        "applications": "ApplicationRow LastEvent UpgradeRow",
+        "applications": "ApplicationRow LastEvent LastWakeUp UpgradeRow",
         "cross_ledger": "ForeignSet ForeignHeaders",
         "channels": "ChannelRow",
         "idempotency": "UsedKey KeyPeriod",

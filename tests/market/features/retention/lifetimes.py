@@ -27,7 +27,7 @@ STANDING = {
     "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised EarlierChange",
     "cap_table": "CompanyRow ClassRow HolderRow PoolRow SplitRatio",
     "programs": "ProgramRow Deployment",
-    "applications": "ApplicationRow ApplicationVersion LastEvent PythonRow UpgradeRow",
+    "applications": "ApplicationRow ApplicationVersion LastEvent LastWakeUp PythonRow UpgradeRow",
     "confidential": "Pool",
     "cross_ledger": "LedgerLink ForeignSet ForeignHeaders Checkpoint",
     "rscoin": "Scheme",

@@ -17,11 +17,12 @@ def test_the_explorer_decodes_calls_and_events(driver):
         Cluster(1, application=Probe, processes=False, index=True) as cluster,
         served(folder_of(cluster.directory)) as web,
     ):
+        cluster.ledger("alice").call("plan", by="alice", first=7, count=1)
         outcome = cluster.ledger("alice").call("put", by="alice", key=MARKUP).outcome
         web.reach(outcome.height)
         page = Page(driver, web.address.rstrip("/"))
         page.open("?application")
-        for words in "take(units: int)", "Python version", f'put(key="{MARKUP}", sender="alice")':
+        for words in "take(units: int)", "ring(number=7)", "Python version", f'put(key="{MARKUP}", sender="alice")':
             page.sees(words)
         page.go(f"?transaction={outcome.id.hex()}")
         page.sees(f'put(key="{MARKUP}")')

@@ -1,4 +1,4 @@
-// The network's own application: its versions, methods and newest events.
+// The network's own application: its versions, methods, newest events and waiting wake-ups.
 
 import { address } from "../address.js";
 import { get } from "../api.js";
@@ -22,6 +22,18 @@ const eventTable = ({ rows }) =>
     ],
   }) : empty(t("application.no_events"));
 
+const wakeUpTable = ({ rows, more }) =>
+  rows.length ? table({
+    caption: t("application.wake_ups"),
+    rows,
+    more,
+    columns: [
+      { head: t("application.number"), cell: (line) => (line.number ? number(line.number) : null), number: true },
+      { head: t("program.time"), cell: (line) => (line.number ? time(line.time) : null) },
+      { head: t("application.call"), cell: (line) => code(`${line.method}(${line.text})`) },
+    ],
+  }) : empty(t("application.no_wake_ups"));
+
 export default async function ({ signal }) {
   const title = t("menu.application");
   const answer = await get("application").catch((error) => (error.code === "no_application" ? null : Promise.reject(error)));
@@ -29,6 +41,7 @@ export default async function ({ signal }) {
   const status = await get("views/application_status");
   const listed = (label, items) => (items.length ? [[t(label), code(items.join(", "))]] : []);
   const events = await section(t("application.events"), () => pages("application/events"), eventTable, { wide: true, live: signal });
+  const wakeUps = await section(t("application.wake_ups"), () => pages("application/wake-ups"), wakeUpTable, { wide: true, live: signal });
   return {
     title,
     body: [
@@ -43,7 +56,8 @@ export default async function ({ signal }) {
           ...listed("application.libraries", status.libraries),
           [t("program.account"), link(address("member", answer.account), t("program.holdings"))],
         ])),
-        events),
+        events,
+        wakeUps),
     ],
   };
 }
