@@ -269,9 +269,7 @@ class Stage:
         with auditor.watching(before, time_ms, self.rules_version) if auditor else nullcontext():
             outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "scheduled task refused"
-        faults = [
-            each for each in outcome.faults if each.item != APPLICATION_ITEM
-        ]  # Those are refusals.
+        faults = [each for each in outcome.faults if each.item != APPLICATION_ITEM]  # Those are refusals.
         assert not faults, f"a rule failed: {faults[0].traceback}"
         if auditor and auditor.has_runs:
             assert execute_block(before, columns, header=at, spec=self.spec).roots == outcome.roots, "the runs differ"
