@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import ast
 import copy
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
@@ -168,8 +168,17 @@ class _Rewriter(ast.NodeTransformer):
             self._visit_clauses(node, index + 1)
 
     def visit_If(self, node: ast.If) -> ast.AST:
-        node.test = self.visit(node.test)
-        node.body, node.orelse = self._visit_branch(node.body), self._visit_branch(node.orelse)
+        """Rewrite an ``if``. Its ``elif`` branches are nested in the tree, and may be too many for recursion."""
+        chain, steps_before = [node], []
+        while len(chain[-1].orelse) == 1 and isinstance(inner := chain[-1].orelse[0], ast.If):
+            chain.append(inner)
+        for each in chain:
+            each.test = self.visit(each.test)
+            each.body = self._visit_branch(each.body)
+            steps_before.append(self._steps)
+        chain[-1].orelse = self._visit_statements(chain[-1].orelse)
+        for each in reversed(chain):
+            each.orelse = self._charge_branch(each.orelse, steps_before.pop())
         return node
 
     def visit_match_case(self, node: ast.match_case) -> ast.AST:
@@ -178,12 +187,14 @@ class _Rewriter(ast.NodeTransformer):
         return node
 
     def _visit_branch(self, statements: list[ast.stmt]) -> list[ast.stmt]:
-        before = self._steps
-        rewritten = self._visit_statements(statements)
-        if (steps := self._steps - before) <= _MAX_SHORT_BRANCH_STEPS:
-            return rewritten
-        self._steps = before
-        return [_statement(_guard("spend", ast.Constant(steps), at=statements[0])), *rewritten]
+        steps_before = self._steps
+        return self._charge_branch(self._visit_statements(statements), steps_before)
+
+    def _charge_branch(self, statements: list[ast.stmt], steps_before: int) -> list[ast.stmt]:
+        if (steps := self._steps - steps_before) <= _MAX_SHORT_BRANCH_STEPS:
+            return statements
+        self._steps = steps_before
+        return [_statement(_guard("spend", ast.Constant(steps), at=statements[0])), *statements]
 
     # --- expressions ----------------------------------------------------------------------------------------------
 
@@ -195,9 +206,14 @@ class _Rewriter(ast.NodeTransformer):
         return node
 
     def visit_BinOp(self, node: ast.BinOp) -> ast.AST:
-        self.generic_visit(node)
-        self._steps += _GUARD_STEPS
-        return _guard(_OPERATORS[type(node.op)], node.left, node.right, at=node)
+        chain = [node]  # A long sum is nested on the left.
+        while isinstance(left := chain[-1].left, ast.BinOp):
+            chain.append(left)
+        result: ast.expr = self.visit(left)
+        for each in reversed(chain):
+            self._steps += _GUARD_STEPS
+            result = _guard(_OPERATORS[type(each.op)], result, self.visit(each.right), at=each)
+        return result
 
     def visit_Compare(self, node: ast.Compare) -> ast.AST:
         self.generic_visit(node)
@@ -300,15 +316,16 @@ class _Rewriter(ast.NodeTransformer):
         return [ast.copy_location(each, node) for each in (*held, ast.Assign([target], result))]
 
 
-def _cleans_up_after_yield(nodes: Iterable[ast.AST], *, is_protected: bool = False) -> bool:
+def _cleans_up_after_yield(body: list[ast.stmt]) -> bool:
     """Return whether a function's body has a ``yield`` inside a ``try`` or a ``with``."""
-    for node in nodes:
+    waiting: list[tuple[ast.AST, bool]] = [(each, False) for each in body]
+    while waiting:
+        node, is_protected = waiting.pop()
         if is_protected and isinstance(node, ast.Yield | ast.YieldFrom):
             return True
-        protects = is_protected or isinstance(node, ast.Try | ast.TryStar | ast.With)
-        is_scope = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
-        if not is_scope and _cleans_up_after_yield(ast.iter_child_nodes(node), is_protected=protects):
-            return True
+        if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
+            is_protected = is_protected or isinstance(node, ast.Try | ast.TryStar | ast.With)
+            waiting += [(each, is_protected) for each in ast.iter_child_nodes(node)]
     return False
 
 

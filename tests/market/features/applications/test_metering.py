@@ -54,6 +54,14 @@ def test_clocks_and_random_numbers_are_refused(metered, body):
         call(metered, body)
 
 
+def test_long_chains_of_branches_and_operators_are_loaded(tmp_path):
+    branches = "\n        el".join(f"if n == {each}: return {' + '.join('n' * each)}" for each in (*range(1, 9), 300))
+    branches += "".join(f"\n        elif n == -{each}: return {each}" for each in range(1, 300))
+    body = f"class App(Application):\n    @transaction\n    def pick(self, ctx: Context, n: int):\n        {branches}"
+    sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", body))
+    assert [sandbox.call("pick", by="alice", n=n).value for n in (3, 300, -299, 0)] == [9, 90_000, 299, None]
+
+
 LOOPING = """
 CACHE = {}
 
