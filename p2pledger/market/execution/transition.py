@@ -294,9 +294,9 @@ def _execute(
     ids = b"".join([columns.ids for columns in batches])
     joined = b"".join(all_codes)
     named = MappingProxyType(rules) if rules else NO_RULES
-    roots = version.root(), core.receipts_root(ids, joined)
+    state_root, receipts_root = version.root(), core.receipts_root(ids, joined)
     details = values, tuple(dealings), tuple(faults.found), tuple(calls)
-    return Outcome(version, ids, joined, *roots, named, due, *details, sum(block.application_writes))
+    return Outcome(version, ids, joined, state_root, receipts_root, named, due, *details, sum(block.application_writes))
 
 
 def _deferred(signed: SignedTransaction) -> Receipt:
