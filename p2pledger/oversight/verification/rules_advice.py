@@ -26,6 +26,9 @@ RISKS: Final = {
     Gate.FIXINGS_WAIT_FOR_THEIR_DAY: "A contract with a greatest age can be fixed at the price of an earlier day.",
     Gate.PROGRAMS_READ_CORRECTIONS: "A program that calls `price` can pay on a value that has been corrected.",
     Gate.ESCROWS_CHECK_BENEFICIARY: "A drafted hash lock can open for a beneficiary that may not receive the units.",
+    Gate.METERED_APPLICATIONS: "An application's long loop, set or global variable can halt the network.",
+    Gate.NUMBERED_WAKE_UPS: "Two equal wake-ups of an application run once.",
+    Gate.ONLY_MEMBERS_CALL: "An investor can call an application that is for members.",
     Gate.FORMER_KEYS: "A key that was rotated out in another directory can be given to an account again.",
     Gate.CLOSURES_KEEP_RANK: "A queued trade loses its rank if its day is closed before its retry.",
 }

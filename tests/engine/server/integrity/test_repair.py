@@ -582,7 +582,8 @@ async def test_a_damaged_log_after_a_crash_does_not_prevent_the_start(
             lambda: run(config, "SELECT max(height) FROM finals"),
             lambda found: found == [(server.chain_status().height,)],
         )
-        crashed = replace(config, directory=shutil.copytree(config.directory, tmp_path / "crashed"))
+        unfinished = shutil.ignore_patterns("*.partial")  # The running node may rename one meanwhile.
+        crashed = replace(config, directory=shutil.copytree(config.directory, tmp_path / "crashed", ignore=unfinished))
         (crashed.directory / "node.log").write_bytes(b"")
     damaged = bytearray((crashed.directory / file).read_bytes())
     damaged[20] ^= 1
