@@ -40,14 +40,16 @@ def run(cluster, p2pledger):
 
 def test_a_register_whose_pages_differ_in_height_is_not_printed(run, monkeypatch):
     words, holders = ("asset", "holders", CASH, "--csv", "--limit", 2), Client.holders
-    assert run(*words).code == 0
 
-    async def with_a_block_between(client, asset, *, after, limit):
-        page = await holders(client, asset, after=after, limit=limit)
-        return replace(page, height=page.height + bool(after))
+    def run_with_blocks_between(count):
+        async def at_a_fixed_height(client, asset, *, after, limit):  # The cluster may make a block at any moment.
+            return replace(await holders(client, asset, after=after, limit=limit), height=1 + count * bool(after))
 
-    monkeypatch.setattr(Client, "holders", with_a_block_between)
-    done = run(*words)
+        monkeypatch.setattr(Client, "holders", at_a_fixed_height)
+        return run(*words)
+
+    assert run_with_blocks_between(0).code == 0
+    done = run_with_blocks_between(1)
     assert (done.code, done.data, "--at" in done.talk) == (1, "", True)
 
 

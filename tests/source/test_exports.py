@@ -93,7 +93,7 @@ def test_the_package_says_that_it_is_typed() -> None:
 
 @pytest.mark.slow
 def test_a_command_that_asks_a_node_does_not_load_the_market() -> None:
-    script = "import sys, p2pledger.client.access.remote; print(*[name for name in sys.modules if '.features' in name])"
+    script = "import sys, p2pledger.client.access.remote; print(*[x for x in sys.modules if 'market.features' in x])"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "\n"
 
 

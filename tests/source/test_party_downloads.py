@@ -24,7 +24,6 @@ ALLOWED = {
         "load_all": "the download itself",
         "look_up": "a node has refused the lookup",
         "load_if_few": "the ledger has few parties for each one that is needed",
-        "look_up_similar": "one page, if the node cannot suggest a name",
     },
     "client/access/on_demand_names.py": {"_all": "implements iteration, which no command uses"},
     "client/access/remote.py": {"fetch_names": "a lookup would reveal the parties of a confidential command"},
