@@ -321,7 +321,7 @@ class Reason(IntEnum):
     UNKNOWN_CHANNEL = 500, "The channel does not exist, or the author is not one of its writers."
     BAD_CHANNEL = 501, "The channel's name is not valid, or a limit on channels or entries is exceeded."
     ALREADY_DONE = 510, "An earlier transaction with this idempotency key or draft has succeeded; this one did nothing."
-    KEY_REUSED = 511, "The idempotency key was already used for a different transaction."
+    KEY_REUSED = 511, "The idempotency key was already used: for other terms, or by another route."
     AMBIGUOUS_AFFIRMATION = 570, "The account may have instructed this trade too, so it could settle twice."
     ALREADY_MATCHED = 571, "The instruction is matched, so only both sides together can cancel and replace it."
     ALREADY_BOOKED = 580, "A deal of the two firms with the same terms is already booked."
