@@ -57,7 +57,8 @@ def test_guardians_keep_their_time_lock(cluster, p2pledger):
     assert p2pledger(*setting, "--may-suspend").code == 0
     kept = cluster.ledger().operation("set_recovery", account="broker-3", may_suspend=False)
     assert (len(kept.guardians), kept.threshold, kept.lock_hours) == (2, 2, 99)
-    assert p2pledger(*alone, "--no-suspend", "--accept-risk").code == 0
+    removed = "--guardian", "without CCDC", "--guardian", "without CSDC"
+    assert p2pledger(*alone, *removed, "--no-suspend").code == 0
 
 
 def test_a_take_signs_its_totals_on_every_route(cluster, p2pledger, tmp_path, monkeypatch):

@@ -156,6 +156,10 @@ def test_adding_a_holiday_erases_no_other(cluster, run):
     assert "would drop 2030-10-03" in run(f"{amend} 2030-11-01").talk
     assert run(f"{amend} 2030-10-03,2030-11-01").code == 0
     assert run(f"{amend} 2030-11-01 --accept-risk").code == 0
+    market.set_calendar(**name, holidays="2030-11-01,2030-11-04,2030-11-05").check()
+    assert code_of(market.set_calendar, **name, holidays="2030-11-04,without 2030-11-01") == "risk_not_accepted"
+    market.set_calendar(**name, holidays="without 2030-11-01").check()
+    assert len(cluster.ledger().operation("set_calendar", **name, late="move").holidays) == 2
 
 
 def test_the_signers_of_a_repo_agree_to_its_amounts(cluster, run, tmp_path):

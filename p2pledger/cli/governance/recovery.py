@@ -91,7 +91,7 @@ def set_guardians(
     """Set the guardians of an account. A later change takes effect only after the current time lock.
 
     A change keeps the terms that are not given. Other guardians need their --threshold.
-    With --guardian, give all guardians; to drop one needs --accept-risk.
+    With --guardian, give all guardians, or 'without NAME' to remove one.
 
     \b
     Example: p2pledger account recovery set broker-1 --guardian CCDC --guardian CSDC --guardian ICBC

@@ -86,12 +86,13 @@ def propose(
 ) -> None:
     """Propose a link to another network, or renew one. The other network must vote a link back.
 
-    A renewal keeps the limits that it does not name. With --cap, give all caps; to drop one needs --accept-risk.
+    A renewal keeps the limits that it does not name. With --cap, give all caps, or 'without ASSET' to remove one.
 
     \b
     Example: p2pledger link propose cash.description --name cash --by CCDC -d securities
     """
     from p2pledger.client.api.preparing.expiry import duration_ms
+    from p2pledger.primitives.notation.operations import WITHOUT
 
     if caps and no_caps:
         raise InvalidInput("--cap and --no-caps exclude each other", hint="Leave one out", code="usage")
@@ -101,7 +102,11 @@ def propose(
             raise InvalidInput(f"{trust_period!r} is not a duration", hint="Write it like 14d", code="usage")
         limits["trust_period_s"] = period_ms // 1_000
     other = _described(file, genesis_hash)
-    capped = pairs_of("--cap", caps, "ASSET=AMOUNT") if caps or no_caps else None
+    removed = {each.removeprefix(WITHOUT).strip(): None for each in caps or () if each.startswith(WITHOUT)}
+    stated = pairs_of("--cap", [each for each in caps or () if not each.startswith(WITHOUT)], "ASSET=AMOUNT")
+    if both := stated.keys() & removed.keys():
+        raise InvalidInput(f"the cap of {min(both)} is both given and removed", code="usage")
+    capped = {**stated, **removed} if caps or no_caps else None
 
     async def work(linked: LinkedLedgers) -> ProposalLine:
         return await linked.propose_link(_own(linked, on, other), other, by=by, name=name, caps=capped, **limits)

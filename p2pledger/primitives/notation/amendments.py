@@ -11,6 +11,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of
 from p2pledger.primitives.notation.omissions import require_stated_terms
 from p2pledger.primitives.notation.parser import parse_field, parse_with_kept, require_known_fields
+from p2pledger.primitives.notation.removals import remaining_items, require_present, require_removed, split_removals
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.amendments import TermVersions, changed_terms, key_fields, term_fields
 from p2pledger.primitives.schema.fields import Account, Field
@@ -45,14 +46,19 @@ def parse_amendment(
 ) -> _AmendmentT:
     """Build an amendment from the named fields and the ``present`` terms, without its guard fields.
 
-    Raises InvalidInput ``missing_field`` for an omitted term whose present value cannot be kept.
+    Raises InvalidInput ``missing_field`` for an omitted term whose present value cannot be kept, or ``bad_field``.
     """
     try:
-        kept = _kept_terms(kind, fields, present, now_ms)
-        amendment: _AmendmentT = parse_with_kept(kind, fields, names, salt, kept)
+        stated, removals = split_removals(kind, fields, names)
+        require_present(kind, removals, present, names)
+        kept = _kept_terms(kind, stated, present, now_ms)
+        _require_some_term(kind, fields, kept)
+        kept |= remaining_items(kind, removals, kept)
+        amendment: _AmendmentT = parse_with_kept(kind, stated, names, salt, kept)
+        require_removed(amendment, removals)
         _require_same_basis(amendment, kept, present)
         if isinstance(amendment, Operation):
-            require_stated_terms(amendment, {**kept, **fields}, names.decimals)
+            require_stated_terms(amendment, {**kept, **stated}, names.decimals)
     except InvalidInput as error:
         if issubclass(kind, Operation):
             error.where = ", ".join(filter(None, (operation_name(kind), error.where)))
@@ -67,7 +73,6 @@ def _kept_terms(
     kept = {term.name: _kept_value(term, {version[at] for version in present}) for at, term in omitted}
     if 0 < kept.get(_EXPIRY, 0) < now_ms:
         raise _missing_term(_EXPIRY, f"the present terms expired at {time_text(kept[_EXPIRY])}")
-    _require_some_term(kind, fields, kept)
     return kept
 
 

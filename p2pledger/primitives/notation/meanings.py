@@ -105,7 +105,8 @@ def note_on_omitted_terms(kind: type[schemas.Operation]) -> str:
     """Return the help's sentences on the omitted terms of an amendment; empty for other operations."""
     if kind.amends is None:
         return ""
-    return "An amendment keeps the terms that are not given. To remove a term, give it an empty value or 0."
+    note = "An amendment keeps the terms that are not given. To remove a term, give it an empty value or 0."
+    return f"{note} To remove one item of a list, give 'without ITEM'." if kind.amends.lists else note
 
 
 def field_help(kind: type[Any], field: f.Field, form: str = "") -> str:

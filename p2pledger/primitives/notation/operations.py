@@ -16,7 +16,7 @@ A list is a list, or a text whose items are separated by commas (records: by sem
 fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alice,bob,...`. Records of days and times
 alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
 has a default may be missing at their end. A name in double quotes stays whole. Lists and tables may be JSON.
-Where a list has to ascend, it is put in order.
+Where a list has to ascend, it is put in order. In an amendment, the item `without X` removes X (``removals.py``).
 A value from Python code or a file may be an integer, bytes, or true and false. An integer whose unit is in doubt is
 refused: an amount of an asset with decimals, a rate, a date, or a time other than 13 digits of milliseconds.
 
@@ -29,7 +29,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of, is_time_record
@@ -44,6 +44,9 @@ from p2pledger.primitives.notation.values import (
 from p2pledger.primitives.schema.amendments import is_term
 from p2pledger.primitives.schema.fields import AssetName, Blob, Field, Salt, Text
 from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row, SchemaFields
+
+WITHOUT: Final = "without "
+"""Begins an item that an amendment removes from its list."""
 
 # From texts -------------------------------------------------------------------------------------------------------
 
@@ -71,7 +74,8 @@ def referenced_assets(name: str, fields: Mapping[str, PlainValue]) -> set[bytes]
                 found.add(parse_field(field, plain, Names()))
         elif isinstance(field, ListOf):
             for item in split_items(field, plain):
-                collect_assets(field.item, item)
+                if not str(item).lstrip().startswith(WITHOUT):
+                    collect_assets(field.item, item)
         elif isinstance(field, Record | Row) and not is_time_record(field):
             table = split_record(field, plain)
             for part in field.form:

@@ -49,6 +49,8 @@ from p2pledger.primitives.market.changes import AssetCap, LinkLedger, decode_cha
 from p2pledger.primitives.market.cross_ledger import MAX_TERM_MS, CrossLeg, CrossTerms, LedgerPart, TradeVote
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import asset_id, suggest_name
+from p2pledger.primitives.notation.operations import WITHOUT
+from p2pledger.primitives.notation.removals import remaining_items, require_present, split_removals
 from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.cross_ledger import CrossTrade, LedgerLinkLine
@@ -123,35 +125,41 @@ class LinkedLedgers:
         *,
         by: str,
         name: str,
-        caps: Mapping[str, str | int | Decimal] | None = None,
+        caps: Mapping[str, str | int | Decimal | None] | None = None,
         **limits: int,
     ) -> ProposalLine:
         """Propose a link to the described network, or its renewal. Raises ``Refused``.
 
         ``caps`` has the largest earmarked total by asset, and then admits no other assets. ``limits`` are
         ``trust_period_s``, ``max_open`` and ``max_per_party``. A renewal keeps the limits that it does not name, and
-        the caps unless it gives a new table; ``caps={}`` removes them. A table that omits a capped asset raises
-        InvalidInput ``risk_not_accepted``, except within ``p2pledger.accept_risk()``.
+        the caps unless it gives a new table; ``caps={}`` removes them. The amount None removes one asset's cap, and a
+        table of such removals alone keeps the others. A table that omits a capped asset raises InvalidInput
+        ``risk_not_accepted``.
         """
         ledger = self[on]
         names = await fetch_ledger_names(ledger)
-        capped = sorted((asset_id(asset), _units(amount, asset, names)) for asset, amount in (caps or {}).items())
+        stated = {asset: amount for asset, amount in (caps or {}).items() if amount is not None}
+        capped = sorted((asset_id(asset), _units(amount, asset, names)) for asset, amount in stated.items())
+        written = {"caps": [WITHOUT + asset for asset in caps or () if asset not in stated]}
+        _, removals = split_removals(LinkLedger, written, names)
         facts: dict[str, Any] = other.link_fields()
         # The guard is read before the limits, so that a change in between makes the proposal fail.
         terms = await read_with_retry(
             [ledger.client], partial(fetch_terms, ledger.client, LinkLedger, [facts["ledger"]])
         )
+        require_present(LinkLedger, removals, terms, names)
         for present in await self.links(on):
             if present.ledger == facts["ledger"]:
                 facts |= {each: getattr(present, each) for each in _LINK_LIMITS}
-                capped = [(each.asset, each.cap) for each in present.assets] if caps is None else capped
-        facts |= limits
-        change = LinkLedger(name=name, caps=tuple(AssetCap(*cap) for cap in capped), **facts)
+                if caps is None or (removals and not stated):
+                    capped = [(each.asset, each.cap) for each in present.assets]
+        facts |= {**limits, "caps": tuple(AssetCap(*cap) for cap in capped)}
+        change = LinkLedger(name=name, **facts | remaining_items(LinkLedger, removals, facts))
         try:
             decode_change(change.encode())
         except PeerFault as fault:
             raise InvalidInput("the ledger would refuse this link", why=str(fault), code="bad_field") from None
-        confirm_dropped_items(change, terms, names, ledger.client.signing_clock.now_ms())
+        confirm_dropped_items(change, terms, names, ledger.client.signing_clock.now_ms(), written)
         if await ledger.client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
             change = with_guard(change, terms)
         options = (Option("yes", (change.encode(),)),)

@@ -3,14 +3,18 @@
 from dataclasses import replace
 
 import pytest
+import trio
 
+from p2pledger.client.api.preparing.amendments import build_amendment
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.trading import SetBook
+from p2pledger.primitives.notation.operations import format_fields, format_value
+from p2pledger.primitives.notation.removals import identity_field, identity_of
 from p2pledger.primitives.schema.amendments import term_fields
 from p2pledger.primitives.schema.fields import Day
-from p2pledger.primitives.schema.schemas import ListOf, Record, operation_name
-from tests.client.api.amended_records import CASE_OF, amend, send, with_record
+from p2pledger.primitives.schema.schemas import ListOf, Record, operation_name, schema_of
+from tests.client.api.amended_records import CASE_OF, NAMES, Client, amend, send, with_record
 from tests.market.market_world import BOND, OTHER_CASH, SHARE, account
 from tests.market.trading import TODAY
 
@@ -52,6 +56,35 @@ def test_a_list_loses_no_item_by_omission(kind, name):
     assert refusal.value.code == "risk_not_accepted"
     assert amended(added, may_drop=True) == (added,)
     assert len(amended(*present, added)) > 1
+
+
+@pytest.mark.parametrize(("kind", "name"), LISTS, ids=[f"{kind.__name__}-{kind.code}-{name}" for kind, name in LISTS])
+def test_a_named_item_is_removed_and_a_colleagues_stays(kind, name):
+    world, first = with_record(kind), CASE_OF[kind].first
+    [term] = [each for each in term_fields(kind) if each.name == name]
+    removed, *others = getattr(first, name)
+    added, basis = new_item(term, getattr(first, name)), [one for one, other in kind.amends.depends if other == name]
+    colleagues = amend(world, replace(first, **{name: (removed, *others, added)}), name, *basis)
+    texts = format_fields(form := schema_of(kind), {each.name: getattr(colleagues, each.name) for each in form}, NAMES)
+    fields = {each: texts[each] for each in (*kind.amends.key, *kind.amends.own, *basis)}
+
+    def without(item):
+        return f"without {format_value(identity_field(term), identity_of(term, item), NAMES)}"
+
+    def amended(written, earlier=(colleagues,)):
+        given = {**fields, name: written}
+        return getattr(trio.run(lambda: build_amendment(Client(world), kind, given, NAMES, earlier=earlier)), name)
+
+    kept = [text for text, item in zip(texts[name], getattr(colleagues, name), strict=True) if item != removed]
+    assert set(amended(without(removed))) == set(amended([*kept, without(removed)])) == {*others, added}
+    for written, earlier, refusal in (
+        (without(added), (), "is not among the present"),
+        ([without(each) for each in (removed, *others)], (), "would remain"),
+        ([without(removed), *kept], (colleagues,), "follows a removal"),
+        ([*texts[name], without(removed)], (colleagues,), "both given and removed"),
+    ):
+        with pytest.raises(InvalidInput, match=refusal):
+            amended(written, earlier)
 
 
 def test_every_list_is_protected_or_is_one_whole():

@@ -128,12 +128,14 @@ def test_a_long_chain_may_be_asked_for_its_next_height() -> None:
 
 
 @pytest.mark.slow
-def test_a_draft_drops_an_item_of_a_list_only_with_accepted_risk(cluster: Cluster, web: Web, token: dict[str, str]):
+def test_a_draft_drops_an_item_of_a_list_only_on_purpose(cluster: Cluster, web: Web, token: dict[str, str]):
     channel = {"owner": "broker-1", "channel": "minutes"}
     cluster.ledger().market.open_channel(**channel, writers="broker-2").check()
     other = body("open_channel", channel, writers=["broker-3"]).encode()
     assert "would drop broker-2" in web.post("drafts", other, status=400, **token)["detail"]
     assert web.post("drafts?accept_risk=true", other, **token)["id"]
+    named = body("open_channel", channel, writers=["broker-4", "without broker-2"]).encode()
+    assert web.post("drafts", named, **token)["id"]
 
 
 @pytest.mark.slow

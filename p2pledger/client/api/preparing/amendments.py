@@ -8,10 +8,17 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
-from p2pledger.primitives.notation.operations import format_value
+from p2pledger.primitives.notation.operations import WITHOUT, format_value
+from p2pledger.primitives.notation.removals import (
+    Removals,
+    identity_field,
+    identity_of,
+    present_identities,
+    split_removals,
+)
 from p2pledger.primitives.responses.amendments import AMENDED_TERMS_VIEW, AmendedTerms
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
@@ -24,7 +31,7 @@ from p2pledger.primitives.schema.amendments import (
     with_guard,
 )
 from p2pledger.primitives.schema.fields import Day, Field
-from p2pledger.primitives.schema.schemas import ListOf, Operation, Record
+from p2pledger.primitives.schema.schemas import ListOf, Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
 if TYPE_CHECKING:
@@ -59,7 +66,7 @@ async def build_amendment(
     if same := [each for each in earlier if type(each) is kind and key_of(each) == key]:
         present = encode_terms(kind, same[-1:])
         amendment = parse_amendment(kind, fields, names, salt, present, now_ms)
-        confirm_dropped_items(amendment, present, names, now_ms)
+        confirm_dropped_items(amendment, present, names, now_ms, fields)
         return amendment
     can_guard = await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS)
     try:
@@ -78,22 +85,31 @@ async def build_amendment(
         # All terms replace whatever is in force. Fewer can only be first terms, or the ledger refuses them.
         present, can_guard = (), bool(omitted)
     amendment = parse_amendment(kind, fields if present else {**first_terms, **fields}, names, salt, present, now_ms)
-    confirm_dropped_items(amendment, present, names, now_ms)
+    confirm_dropped_items(amendment, present, names, now_ms, fields)
     return with_guard(amendment, present) if can_guard else amendment
 
 
-def confirm_dropped_items(amendment: Any, present: TermVersions, names: Names, now_ms: int) -> None:
-    """Raise InvalidInput ``risk_not_accepted`` if a list omits present items: its author may have meant to add one."""
-    for risk in describe_dropped_items(amendment, present, names, now_ms):
-        confirm_risk(risk, "A list replaces the present one, so give all its items")
+def confirm_dropped_items(
+    amendment: Any, present: TermVersions, names: Names, now_ms: int, fields: Mapping[str, Any] = _NO_FIELDS
+) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` if a list omits present items: its author may have meant to add one.
+
+    The ``fields`` from which the amendment was parsed may name items to remove.
+    """
+    _, removals = split_removals(type(amendment), fields, names)
+    for risk in describe_dropped_items(amendment, present, names, now_ms, removals):
+        confirm_risk(risk, f"Give all items that the list keeps. To remove one, write it as '{WITHOUT}ITEM'")
 
 
-def describe_dropped_items(amendment: Any, present: TermVersions, names: Names, now_ms: int) -> Iterator[str]:
-    """Yield a sentence for each list that loses items."""
-    for term, identity, keys in find_dropped_items(amendment, present, now_ms):
-        shown = ", ".join(str(format_value(identity, key, names)) for key in keys[:_MAX_SHOWN_ITEMS])
-        more = f" and {len(keys) - _MAX_SHOWN_ITEMS} more" if keys[_MAX_SHOWN_ITEMS:] else ""
-        yield f"the new {term} would drop {shown}{more}"
+def describe_dropped_items(
+    amendment: Any, present: TermVersions, names: Names, now_ms: int, removals: Removals = _NO_FIELDS
+) -> Iterator[str]:
+    """Yield a sentence for each list that loses other items than its ``removals``."""
+    for term, identity, lost in find_dropped_items(amendment, present, now_ms):
+        if keys := [key for key in lost if key not in removals.get(term, ())]:
+            shown = ", ".join(str(format_value(identity, key, names)) for key in keys[:_MAX_SHOWN_ITEMS])
+            more = f" and {len(keys) - _MAX_SHOWN_ITEMS} more" if keys[_MAX_SHOWN_ITEMS:] else ""
+            yield f"the new {term} would drop {shown}{more}"
 
 
 def find_dropped_items(amendment: Any, present: TermVersions, now_ms: int) -> list[tuple[str, Field, list[Any]]]:
@@ -106,24 +122,16 @@ def find_dropped_items(amendment: Any, present: TermVersions, now_ms: int) -> li
     for at, term in enumerate(term_fields(type(amendment)) if amendment.amends.lists else ()):
         if not (isinstance(term, ListOf) and term.name in amendment.amends.lists and getattr(amendment, term.name)):
             continue
-        before = set()
-        for version in present:
-            if values := decode(version[at], limit_bytes=len(version[at]), what=term.name):
-                before |= _item_keys(term, term.read(Fields((values,), what=term.name, count=1)))
+        before = present_identities(term, [version[at] for version in present])
         if term.name == "timetable" and len(amendment.timetable) >= len(before):
             continue
-        lost = sorted(before - _item_keys(term, getattr(amendment, term.name)))
-        identity = term.item.form[0] if isinstance(term.item, Record) else term.item
+        lost = sorted(before - {identity_of(term, each) for each in getattr(amendment, term.name)})
+        identity = identity_field(term)
         if isinstance(identity, Day):
             lost = [day for day in lost if day >= now_ms // DAY_MS - 1]
         if lost:
             found.append((term.name, identity, lost))
     return found
-
-
-def _item_keys(term: ListOf, items: Iterable[Any]) -> set[Any]:
-    """Return what identifies each item: a record's first field, such as its asset or its date."""
-    return {getattr(item, term.item.form[0].name) for item in items} if isinstance(term.item, Record) else set(items)
 
 
 def require_separate_records(transactions: Iterable[Sequence[Operation]], noun: str) -> None:
