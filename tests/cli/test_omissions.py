@@ -190,3 +190,9 @@ def test_the_signers_of_a_repo_agree_to_its_amounts(cluster, run, tmp_path):
     assert before - ledger.holdings("broker-4")[CASH] == 504  # 7 x 80 x 90 %
     substitution = ledger.operation("substitute_repo", repo=draft.transaction.operations[0].id.hex(), asset=SHARE)
     assert substitution.units == 41  # 504 / 12.50, rounded up
+
+
+def test_a_published_percentage_is_refused_before_it_is_sent(cluster, run):
+    refused = run("market publish-value --by CSDC --name SHIBOR-3M --date 2030-01-02 --value 99.5% --json")
+    assert (refused.code, refused.values["code"]) == (2, "bad_field")
+    assert code_of(cluster.ledger().publish_price, who="CSDC", name="SHIBOR-3M", price="1.8%") == "bad_field"

@@ -93,11 +93,14 @@ def _looks_like_percent(price: Decimal, face_value: Decimal | None) -> bool:
 
 
 def _price_in(operation: Operation) -> tuple[bytes, Decimal] | None:
-    """Return the security and the price of one unit that an operation states, if any."""
+    """Return the security and the price of one unit that an operation states, if any. Raises InvalidInput."""
     if isinstance(operation, SendQuote | OpenOffering | OpenCampaign):
         return operation.security, Decimal(price_text(operation.price))
     if not isinstance(operation, PublishValue | CorrectValue):
         return None
+    if operation.value.endswith("%"):
+        hint = "Give a rate as a plain number, such as 0.018 for 1.8%, and a price as that of one unit"
+        raise InvalidInput(f"the value {operation.value!r} is a percentage", hint=hint, code="bad_field")
     name = operation.name.partition("/")[0]
     if not is_valid_isin(name.partition("@")[0]):
         return None
