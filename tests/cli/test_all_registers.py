@@ -52,6 +52,14 @@ def test_the_holders_of_both_registers_get_one_dividend_and_the_split(cluster, r
         assert (held[asset], held[CASH] - before[holder]) == (300, 200)
 
 
+def test_every_action_is_printed_also_by_a_repeat(cluster, run, p2pledger):
+    line = f"{DIVIDEND} --amount 2 --once D-1"
+    printed = run(line).values["objects"]
+    assert printed == [each.action.hex() for asset in (HERE, THERE) for each in actions_of(cluster.ledger(), asset)]
+    again = p2pledger(*line.split(), "-d", cluster.directory)
+    assert again.data.splitlines()[1:] == [f"made  {each}" for each in printed]
+
+
 def test_a_salt_corrects_the_payment_in_every_register(cluster, run):
     assert [run(f"{DIVIDEND} --amount {amount} --salt {'5' * 32}").code for amount in (2, 3)] == [0, 0]
     assert [[each.amount for each in actions_of(cluster.ledger(), x)] for x in (HERE, THERE)] == [[300], [300]]

@@ -419,7 +419,7 @@ def send_operation(
         print_draft(trio.run(leave, draft), draft, as_json=as_json, local=remote.consortium.member_keys)
         return
 
-    async def run() -> tuple[str, Ending, str, TradingOrderLine | None]:
+    async def run() -> tuple[Sequence[str], Ending, str, TradingOrderLine | None]:
         async with remote.connect(asker, node) as client:
             try:
                 operations, names = await asked_for(client)
@@ -433,7 +433,7 @@ def send_operation(
                 if repeat := await find_repeated(
                     client, remote, once, request, sign[0] if sign else texts.get("by", "")
                 ):
-                    return "", repeat, "", None
+                    return (), repeat, "", None
                 raise
             transaction = await client.draft(tuple(operations), payer, max_fee=max_fee)
             if once:
@@ -442,19 +442,21 @@ def send_operation(
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)
             operation = operations[0]
             return (
-                "" if ending.code else created_record_id(operation),
+                () if ending.code else [*map(created_record_id, operations)],
                 await _with_first_instruction(client, operation, ending),
                 await _break_after(client, operation, ending),
                 await _order_after(client, operation, ending),
             )
 
-    made, ending, found, order = trio.run(run)
-    called, made = name.replace("-", "_"), ending.first.made if ending.first else made
+    objects, ending, found, order = trio.run(run)
+    objects = [each for each in (ending.first.objects if ending.first else objects) if each]
+    called, made = name.replace("-", "_"), objects[0] if objects else ""
     if as_json:
         more = {"order": plain_of(order)} if order else {}
+        more |= {"objects": objects} if all_registers else {}
         emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values, **more})
     else:
-        ending.print_outcome(operation=called, made=made)
+        ending.print_outcome(operation=called, made="\nmade  ".join(objects))
         if order:
             print(progress_text(order))
         if found:
