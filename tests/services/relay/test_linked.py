@@ -44,6 +44,23 @@ def test_an_earmark_needs_a_connection_to_the_other_ledger_or_an_accepted_risk(p
     assert linked.wait(terms).status == "settled"
 
 
+def test_a_renewal_removes_one_cap_and_keeps_the_others(p2pledger_linked):
+    linked, bond, cash = p2pledger_linked.ledgers, BOND, "CNY@ICBC"
+    other = linked.describe("cash")
+
+    def renewed(caps):
+        proposal = linked.propose_link("securities", other, by="CCDC", name="cash", caps=caps)
+        linked.vote_link("securities", proposal.number, other, by="CCDC")
+        [link] = linked.links("securities")
+        return [each.cap for each in link.assets]
+
+    assert len(renewed({bond: 5, cash: 7})) == 2
+    assert renewed({bond: None}) == [700]
+    for caps, refusal in ({bond: None}, "not among the present caps"), ({cash: None}, "would remain"):
+        with pytest.raises(InvalidInput, match=refusal):
+            renewed(caps)
+
+
 def test_the_fixture_settles_a_sale(p2pledger_linked):
     linked = p2pledger_linked.ledgers
     terms = linked.terms(*SALE)
