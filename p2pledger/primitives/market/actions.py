@@ -90,7 +90,9 @@ class AnnounceAction(Operation):
     payment_day: Day
     """The payment date: a business day after the record date."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar that fixes the end of the record date and the payment time. Empty for UTC."""
+    """The calendar that fixes the end of the record date and the payment time. Empty for UTC.
+    Commands and the library default to the calendar of the security's register.
+    """
     rounding: Rounding = Rounding.DOWN
     """How payments are rounded to the money's smallest unit."""
     rate: Rate = NO_RATE

@@ -75,7 +75,9 @@ class CallVote(Operation):
     seats: Annotated[int, within(0, MAX_CANDIDATES)] = 0
     """The seats that an election fills. Each holder's votes are multiplied by this number."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar that fixes the end of the record date. Omit it for UTC."""
+    """The calendar that fixes the end of the record date. Empty for UTC.
+    Commands and the library default to the calendar of the security's register.
+    """
     document: Annotated[Digest, OPTIONAL] = b""
     """The hash of the notice, or of the resolution's full text."""
 

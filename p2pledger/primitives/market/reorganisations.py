@@ -102,7 +102,9 @@ class AnnounceReorganisation(Operation):
     If omitted, they get option 1 in a merger, lose unexercised rights, and otherwise keep their units.
     """
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar that fixes the end of the record date. Omit it for UTC."""
+    """The calendar that fixes the end of the record date. Empty for UTC.
+    Commands and the library default to the calendar of the security's register.
+    """
     ex_day: Annotated[Day, since(9)] = 0
     """The ex-date of a stock dividend: buyers from this day on do not get it.
 

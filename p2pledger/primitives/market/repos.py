@@ -90,7 +90,9 @@ class AgreeRepoTerms(Operation):
     year_days: Annotated[int, within(360, 365)] = 365
     """The day count basis: interest counts actual days over 360 or 365."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar of business days and cut-offs. Empty for UTC days."""
+    """The calendar of business days and cut-offs. Empty for UTC days.
+    Commands and the library default to the calendar of the collateral's register.
+    """
     changed_terms: ChangedTerms = ()
     replaced_digest: ReplacedDigest = b""
 

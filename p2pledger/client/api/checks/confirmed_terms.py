@@ -23,6 +23,7 @@ ANNOUNCING: Final = frozenset(
         "WithdrawAction",
     }
 )
+DATED: Final = frozenset({"AgreeRepoTerms", "AnnounceAction", "AnnounceReorganisation", "CallVote"})
 BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})
 PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})
 """The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""
@@ -33,7 +34,7 @@ async def with_confirmed_terms(
 ) -> list[Operation]:
     """Return the operations of one transaction, which were parsed from ``written``, ready to be signed.
 
-    Raises InvalidInput ``identifier_used``, ``old_rules`` or ``risk_not_accepted``.
+    Raises InvalidInput ``identifier_used``, ``missing_field``, ``old_rules`` or ``risk_not_accepted``.
     """
     kinds = {type(each).__name__ for each in operations}
     if not PRICING.isdisjoint(kinds):
@@ -42,6 +43,10 @@ async def with_confirmed_terms(
         await confirm_unit_prices(client, operations)
     await require_safe_bids(client, operations)
     await require_no_mirror(client, operations)
+    if not DATED.isdisjoint(kinds):
+        from p2pledger.client.api.preparing.register_calendars import with_register_calendars
+
+        operations = await with_register_calendars(client, operations, written)
     if not ANNOUNCING.isdisjoint(kinds):
         from p2pledger.client.api.checks.announcements import with_checked_announcements
 

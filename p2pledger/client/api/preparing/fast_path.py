@@ -18,7 +18,7 @@ from dataclasses import field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING, require_safe_bids
+from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, DATED, PRICING, require_safe_bids
 from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW, OPEN_ESCROW
 from p2pledger.client.api.checks.upgrade_risks import UPGRADE_OPERATIONS
 from p2pledger.client.api.client import Client
@@ -143,9 +143,9 @@ def _has_valid_keys(calls: Sequence[PreparedCall | None]) -> bool:
 
 @lru_cache(1_024)
 def _is_plain_amendment(name: str) -> bool:
-    """An announcement needs the general path, which compares it with the ledger's records."""
+    """An announcement needs the general path, which compares it with the ledger's records and finds its calendar."""
     kind = operation_kind(name)
-    return kind.amends is not None and kind.__name__ not in ANNOUNCING
+    return kind.amends is not None and kind.__name__ not in ANNOUNCING | DATED
 
 
 @lru_cache(1_024)

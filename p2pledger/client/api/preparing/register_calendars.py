@@ -1,0 +1,75 @@
+"""Gives a new corporate action, vote or repo agreement the calendar of its security's register, unless it names one.
+
+With UTC days, a record date would end during a local trading day, and a repo's deadline could fall on a holiday.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from p2pledger.client.api.preparing.amendments import fetch_all_terms
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.actions import AnnounceAction
+from p2pledger.primitives.market.ballots import CallVote
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
+from p2pledger.primitives.market.repos import AgreeRepoTerms
+from p2pledger.primitives.responses.matching import DefaultCalendar
+from p2pledger.primitives.schema.amendments import key_of
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.primitives.schema.schemas import Operation
+
+_Dated: TypeAlias = AnnounceAction | AnnounceReorganisation | CallVote | AgreeRepoTerms
+_INSTRUMENT_BYTES: Final = 12
+
+
+async def with_register_calendars(
+    client: Client, operations: Sequence[Operation], written: Sequence[Mapping[str, Any]]
+) -> list[Operation]:
+    """Return the operations of one transaction, which were parsed from ``written``, with their default calendars.
+
+    Actions on one security share the first one's calendar. Otherwise units that move to another register between
+    the two record times would count twice, or not at all. Raises InvalidInput ``missing_field``.
+    """
+    done = list(operations)
+    chosen: dict[bytes, str] = {}
+    for at, (operation, fields) in enumerate(zip(operations, written, strict=True)):
+        if not isinstance(operation, _Dated):
+            continue
+        subject = operation.id if isinstance(operation, AgreeRepoTerms) else _assets(operation)[0][:_INSTRUMENT_BYTES]
+        if fields.get("calendar") is None and not await _has_record(client, operation):
+            calendar = chosen[subject] if subject in chosen else await _fetch_calendar(client, _assets(operation))
+            done[at] = operation = replace(operation, calendar=calendar)
+        chosen.setdefault(subject, operation.calendar)
+    return done
+
+
+def _assets(operation: _Dated) -> Sequence[bytes]:
+    if isinstance(operation, AgreeRepoTerms):
+        return [each.asset for each in operation.eligible]
+    return operation.assets if isinstance(operation, CallVote) else [operation.asset]
+
+
+async def _has_record(client: Client, operation: _Dated) -> bool:
+    """An amendment keeps its record's calendar. One of a record that the client may not read has only first terms."""
+    if not operation.amends:
+        return False
+    [terms] = await fetch_all_terms(client, [(type(operation), key_of(operation))])
+    if isinstance(terms, RequestFailed) and terms.code != "not_entitled":
+        raise terms
+    return not isinstance(terms, RequestFailed) and bool(terms)
+
+
+async def _fetch_calendar(client: Client, assets: Sequence[bytes]) -> str:
+    by_register = {asset[_INSTRUMENT_BYTES:]: asset for asset in assets}
+    answers = [await client.view(DefaultCalendar, "default_calendar", asset) for asset in by_register.values()]
+    first, *others = sorted({answer.statement.name for answer in answers})
+    if others:
+        why = f"the securities' registers have the calendars {first} and {others[0]}"
+        hint = "Give the calendar, or an empty one ('') for UTC days"
+        raise InvalidInput("field calendar is missing", why=why, hint=hint, code="missing_field")
+    return first

@@ -1,0 +1,72 @@
+"""Record dates and repo deadlines follow the register's calendar, unless their author names another or none."""
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_id
+
+SHARE, ELSEWHERE, CASH = "DE0007164600@CSDC", "DE0007164600@CCDC", "CNY@ICBC"
+HOURS = {"opening_minute": "08:00", "settlement_minute": "12:00", "cut_off_minute": "17:00", "late": "move"}
+DIVIDEND = {"by": "broker-8", "kind": "dividend", "asset": SHARE, "per": 1, "money": CASH, "amount": "2.00"}
+DIVIDEND |= {"record_day": "2031-03-05", "payment_day": "2031-03-07"}
+REPO = {"by": "broker-1", "other": "broker-2", "money": CASH, "eligible": f"{SHARE},5%", "publishers": "CSDC"}
+
+
+@pytest.fixture
+def cluster():
+    with sync.Cluster(1, seed=7, processes=False, index=False, start="2031-03-04") as running:
+        market = running.ledger().market
+        market.define(asset=SHARE, kind="security", decimals=0, issuer="broker-8", name="Share").check()
+        market.issue(asset=SHARE, target="broker-1", amount=100).check()
+        market.set_calendar(by="CSDC", name="EAST", utc_offset="+11:00", weekend="sat,sun", **HOURS).check()
+        yield running
+
+
+def test_a_buyer_on_the_morning_after_the_record_date_gets_no_dividend(cluster):
+    ledger = cluster.ledger()
+    action = ledger.market.announce_action(**DIVIDEND).check().made
+    ledger.market.fund_action(action=action, money=CASH, amount="200.00").check()
+    cluster.fast_forward("47h")  # It is 10:00 on 6 March in the market, and still 5 March in UTC.
+    ledger.transfer("broker-1", "broker-2", SHARE, 100).check()
+    before = {name: ledger.holdings(name)[CASH] for name in ("broker-1", "broker-2")}
+    cluster.fast_forward("3d")
+    assert [ledger.holdings(name)[CASH] - amount for name, amount in before.items()] == [200, 0]
+
+
+def test_only_a_new_record_without_a_stated_calendar_gets_the_registers(cluster):
+    ledger = cluster.ledger()
+    split = {"by": "broker-8", "kind": "split", "asset": SHARE, "outturns": f"{SHARE},2,1", "record_day": "2031-03-05"}
+    vote = {"by": "broker-8", "assets": SHARE, "question": "Merge?", "record_day": "2031-03-05"}
+    vote |= {"closes_ms": "2031-03-20T00:00Z"}
+    for name, fields in (
+        ("announce_action", DIVIDEND),
+        ("announce_action", {**DIVIDEND, "salt": "5" * 32}),
+        ("announce_reorganisation", split),
+        ("call_vote", vote),
+        ("agree_repo_terms", REPO),
+    ):
+        assert ledger.operation(name, **fields).calendar == "EAST"
+        assert ledger.operation(name, **fields, calendar="").calendar == ""
+
+    ledger.market.agree_repo_terms(**REPO, calendar="").check()
+    assert ledger.operation("agree_repo_terms", **REPO, grace_days=2).calendar == ""
+    ledger.market.agree_repo_terms(**REPO | {"other": "broker-3"}).check()
+    assert ledger.operation("agree_repo_terms", **REPO | {"other": "broker-3"}, grace_days=2).calendar == "EAST"
+
+
+def test_a_security_in_two_registers_has_one_record_time(cluster, p2pledger):
+    ledger = cluster.ledger()
+    ledger.market.define(asset=ELSEWHERE, kind="security", decimals=0, issuer="broker-8", name="Share").check()
+    ledger.market.issue(asset=ELSEWHERE, target="broker-2", amount=100).check()
+    ledger.market.set_calendar(by="CCDC", name="WEST", utc_offset="-05:00", weekend="sat,sun", **HOURS).check()
+    words = (
+        f"asset action announce --by broker-8 --kind dividend --asset {SHARE} --per 1 --money {CASH} --amount 2 "
+        "--record-date 2031-03-05 --payment-date 2031-03-07 --all-registers"
+    )
+    assert p2pledger(*words.split(), "-d", cluster.directory).code == 0
+    [here], [there] = (ledger.client.actions(asset_id(each)).statement.lines for each in (SHARE, ELSEWHERE))
+    assert here.record_ms == there.record_ms
+
+    with pytest.raises(InvalidInput, match="EAST and WEST"):
+        ledger.market.agree_repo_terms(**REPO | {"eligible": f"{SHARE},5%; {ELSEWHERE},5%"})
