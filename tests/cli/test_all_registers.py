@@ -60,6 +60,13 @@ def test_every_action_is_printed_also_by_a_repeat(cluster, run, p2pledger):
     assert again.data.splitlines()[1:] == [f"made  {each}" for each in printed]
 
 
+def test_one_command_withdraws_the_payment_in_every_register(cluster, run):
+    withdrawal = f"asset action withdraw --action {run(f'{DIVIDEND} --amount 2').values['object']}"
+    assert run(withdrawal).values["code"] == "risk_not_accepted"
+    assert run(f"{withdrawal} --all-registers").code == 0
+    assert [each.status for x in (HERE, THERE) for each in actions_of(cluster.ledger(), x)] == ["withdrawn"] * 2
+
+
 def test_a_salt_corrects_the_payment_in_every_register(cluster, run):
     assert [run(f"{DIVIDEND} --amount {amount} --salt {'5' * 32}").code for amount in (2, 3)] == [0, 0]
     assert [[each.amount for each in actions_of(cluster.ledger(), x)] for x in (HERE, THERE)] == [[300], [300]]

@@ -87,6 +87,7 @@ ZoneOption: Final = typer.Option(
     "saving changes are written into the calendar, as many as fit.",
 )
 
+_FOR_ALL_REGISTERS: Final = ("announce_action", "announce_reorganisation", "withdraw_action")
 _MARGIN: Final = "agree_margin"
 _APPEND: Final = "append_entry"
 TextOption: Final = typer.Option("--text", metavar="TEXT", help="The entry's content as text, instead of --data.")
@@ -208,7 +209,7 @@ def operation_command(operation: str) -> Any:
     for extra, switch, applies in (
         ("accept_risk", AcceptRiskOption, has_risk),
         ("publish_names", PublishNamesOption, operation == "set_policy"),
-        ("all_registers", AllRegistersOption, operation in ("announce_action", "announce_reorganisation")),
+        ("all_registers", AllRegistersOption, operation in _FOR_ALL_REGISTERS),
     ):
         if applies:
             parameters.append(

@@ -34,7 +34,7 @@ _OWN_TO_A_REGISTER: Final = ("TENDER", "PARTIAL_CALL")
 _CHANGE_THE_UNIT: Final = ("SPLIT", "STOCK_DIVIDEND")
 _INSTRUMENT_BYTES: Final = 12
 _MAX_REGISTERS: Final = 256
-_WITHDRAWAL_REMEDY: Final = "Withdraw it in all registers in one transaction, or accept the risk for all but the last"
+_WITHDRAWAL_REMEDY: Final = "Withdraw it in all registers at once: with --all-registers, or with all_of in Python"
 _SECURITY: Final = re.compile(r"\b([A-Z]{2}[A-Z0-9]{9}[0-9])@\w+", re.IGNORECASE)
 _REMEDY: Final = "Send it for all registers in one transaction: with --all-registers, or with all_of in Python"
 
@@ -48,8 +48,10 @@ async def for_other_registers(
     """Return an announcement, which ``build`` has made from ``fields``, for each other register that needs it.
 
     If the issuer pays in the first register, each register's issuer pays in its own. Holders get new securities in
-    their own register, and money in the same asset everywhere.
+    their own register, and money in the same asset everywhere. A withdrawal gets those of the same action elsewhere.
     """
+    if isinstance(first, WithdrawAction):
+        return [await build({**fields, "action": each.hex()}) for each in await _fetch_same_actions(client, first)]
     assert isinstance(first, Action | ServiceBond)
     kind = "" if isinstance(first, ServiceBond) else first.kind.name
     if kind in _OWN_TO_A_REGISTER:
@@ -66,6 +68,23 @@ async def for_other_registers(
             own[name] = _SECURITY.sub(rf"\1@{register}", fields[name])
         made.append(await build({**fields, **own}))
     return made
+
+
+async def _fetch_same_actions(client: Client, withdrawal: WithdrawAction) -> list[bytes]:
+    """Return the identifiers of the withdrawn action in the other registers. Raises InvalidInput if one is in doubt."""
+    [own] = (await fetch_open_actions(client, [b""], withdrawal.action)).values()
+    action = next((decode_terms(line) for line in own.lines if line.action == withdrawal.action), None)
+    if action is None or action.kind.name in _OWN_TO_A_REGISTER:
+        return []
+    siblings = await _fetch_siblings(client, action.asset, with_empty=True)
+    identifiers = []
+    for asset, found in {**await fetch_open_actions(client, [x.asset for x in siblings]), action.asset: own}.items():
+        same = [line.action for line in found.lines if is_same_event(decode_terms(line), action)]
+        if len(same) > 1:
+            what = f"{asset_text(asset)} has several such actions on {day_text(action.record_day)}"
+            raise InvalidInput(what, hint="Withdraw each by its identifier, without --all-registers", code="usage")
+        identifiers += same
+    return [each for each in identifiers if each != withdrawal.action]
 
 
 async def confirm_action(client: Client, action: Action, together: Sequence[Operation]) -> None:
