@@ -28,7 +28,8 @@ from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
 from p2pledger.client.api.sending.idempotency import attach_key
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
-from p2pledger.market.conditions.parties import customer_of, holder_of
+from p2pledger.market.conditions.parties import customer_of, holder_of, signer_of
+from p2pledger.market.features.idempotency.rules import drop_expired, live_periods, read_uses
 from p2pledger.primitives.chain.idempotency import key_digest, require_key
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
@@ -192,6 +193,7 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         *others, stamp = found.transaction.operations
         if once and isinstance(stamp, StampDraft):
+            _require_not_sent(context, signer, key_digest(once), stamp.made_ms)
             keyed = *others, StampDraft(key_digest(once), stamp.made_ms, signer)
             found = Draft(replace(found.transaction, operations=keyed), found.asked, names=found.names)
         proposer = guest_party(context.scope) or holder_of(context.read.books, signer)
@@ -200,6 +202,15 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
         return _answer(errand.tray.put(context, proposer, found))
 
     return await errand.answer(keep)
+
+
+def _require_not_sent(context: ReadContext, account: bytes, key: bytes, at_ms: int) -> None:
+    """Refuse a draft with a direct call's key: the ledger may forget that call while the draft is still valid."""
+    books, block = context.read.books, context.read.block
+    for period in live_periods(books):
+        for use in drop_expired(books, block, read_uses(books, block, period, key, signer_of(books, account)), at_ms):
+            what = f"the idempotency key belongs to transaction {use.transaction.hex()}, which has settled"
+            raise InvalidInput(what, hint="Give only a further payment a new key", code="other_route")
 
 
 def _require_hidden_from_targets(context: ReadContext, found: Draft, proposer: bytes) -> None:

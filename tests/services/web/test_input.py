@@ -152,3 +152,11 @@ def test_equal_payments_with_a_reference_are_told_apart_by_their_keys(
     assert ledger.holdings("broker-2")[CNY] == before + 100
     for once, code in ("", "empty_key"), (7, "malformed"):
         assert web.post("drafts", json.dumps(payment | {"once": once}).encode(), status=400, **token)["code"] == code
+
+
+@pytest.mark.slow
+def test_no_draft_is_made_with_the_key_of_a_direct_call(cluster: Cluster, web: Web, token: dict[str, str]):
+    paid = cluster.ledger().transfer("broker-1", "broker-2", CNY, 1, once="INV-77").check()
+    payment = json.loads(body("transfer", TRANSFER)) | {"once": "INV-77"}
+    refusal = web.post("drafts", json.dumps(payment).encode(), status=400, **token)
+    assert (refusal["code"], paid.id.hex() in refusal["detail"]) == ("other_route", True)
