@@ -157,7 +157,7 @@ class Sandbox(Chain):
         key = parse_key(kind, plain, names)
         present = encode_terms(kind, () if key is None else PRESENT_TERMS[kind](Books(self.state), *key))
         amendment = parse_amendment(kind, plain, names, salt, present, 0)
-        confirm_dropped_items(amendment, present, names, self.time_ms)
+        confirm_dropped_items(amendment, present, names, self.time_ms, plain)
         return with_guard(amendment, present) if Gate.GUARDED_AMENDMENTS.applies(self.genesis.rules) else amendment
 
     def _decimals(self) -> dict[bytes, int]:
