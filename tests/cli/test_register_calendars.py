@@ -66,7 +66,7 @@ def test_a_security_in_two_registers_has_one_record_time(cluster, p2pledger):
     )
     assert p2pledger(*words.split(), "-d", cluster.directory).code == 0
     [here], [there] = (ledger.client.actions(asset_id(each)).statement.lines for each in (SHARE, ELSEWHERE))
-    assert here.record_ms == there.record_ms
+    assert here.pay_ms == there.pay_ms
 
     with pytest.raises(InvalidInput, match="EAST and WEST"):
         ledger.market.agree_repo_terms(**REPO | {"eligible": f"{SHARE},5%; {ELSEWHERE},5%"})
