@@ -344,7 +344,10 @@ class DeclineDraftRule:
 
     def execute(self, books: Books, operation: DeclineDraft, block: BlockContext) -> None:
         row = _require_part(books, block, operation.draft, operation.by)
-        if with_other_routes(books, row).status is DraftStatus.EXECUTED:
+        # A stranger could simulate the posting and declining of a guessed draft, to learn whether it has settled.
+        together = books.signed.transaction.operations if books.signed else ()
+        is_new = any(isinstance(each, PostDraft) and each.id == operation.draft for each in together)
+        if not is_new and with_other_routes(books, row).status is DraftStatus.EXECUTED:
             raise Refused(Reason.DRAFT_ENDED, "executed")
         self._observer.on_decline(books, block, operation.draft, row)
         row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)

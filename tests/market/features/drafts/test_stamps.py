@@ -130,5 +130,7 @@ def test_no_refusal_confirms_a_strangers_guess_of_a_draft_with_a_key():
     draft = Transfer(ALICE, BOB, CASH, 7), StampDraft(key_digest("INV-1"), world.now_ms, ALICE)
     world.do(list(draft), "alice")
     world.refuse("unauthorised", list(draft), "carol")
+    guess = posting(world, *draft, by="carol")
+    world.do([guess, DeclineDraft(guess.id, guess.by)], "carol")  # A simulation of this leaves no trace.
     world.do(posting(world, *draft, by="carol"), "carol")
     world.refuse("already_done", posting(world, *draft), "alice")
