@@ -79,7 +79,7 @@ async def _fetch_same_actions(client: Client, withdrawal: WithdrawAction) -> lis
     siblings = await _fetch_siblings(client, action.asset, with_empty=True)
     identifiers = []
     for asset, found in {**await fetch_open_actions(client, [x.asset for x in siblings]), action.asset: own}.items():
-        same = [line.action for line in found.lines if is_same_event(decode_terms(line), action)]
+        same = [x.action for x in found.lines if x.status != "withdrawn" and is_same_event(decode_terms(x), action)]
         if len(same) > 1:
             what = f"{asset_text(asset)} has several such actions on {day_text(action.record_day)}"
             raise InvalidInput(what, hint="Withdraw each by its identifier, without --all-registers", code="usage")
@@ -121,7 +121,7 @@ async def confirm_withdrawal(client: Client, withdrawal: WithdrawAction, togethe
     withdrawn = {each.action for each in together if isinstance(each, WithdrawAction)}
 
     def keeps_event(asset: bytes, found: OpenActions) -> bool:
-        kept = [decode_terms(line) for line in found.lines if line.action not in withdrawn]
+        kept = [decode_terms(x) for x in found.lines if x.action not in withdrawn and x.status != "withdrawn"]
         kept += [each for each in together if isinstance(each, Action) and each.asset == asset]
         return any(is_same_event(each, action) for each in kept)
 
