@@ -154,7 +154,8 @@ class LinkedLedgers:
                 if caps is None or (removals and not stated):
                     capped = [(each.asset, each.cap) for each in present.assets]
         facts |= {**limits, "caps": tuple(AssetCap(*cap) for cap in capped)}
-        change = LinkLedger(name=name, **facts | remaining_items(LinkLedger, removals, facts))
+        facts |= remaining_items(LinkLedger, removals, facts)
+        change = LinkLedger(name=name, **facts)
         try:
             decode_change(change.encode())
         except PeerFault as fault:
