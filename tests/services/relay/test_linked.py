@@ -22,7 +22,7 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.relay import relayer as relayer_module
 from p2pledger.services.relay.descriptions import Description
-from tests.polling import await_until
+from tests.polling import await_until, wait_until
 from tests.services.relay.linked_trades import BOND, SALE, SMALL, earmarked, relaying
 
 
@@ -48,17 +48,17 @@ def test_a_renewal_removes_one_cap_and_keeps_the_others(p2pledger_linked):
     linked, bond, cash = p2pledger_linked.ledgers, BOND, "CNY@ICBC"
     other = linked.describe("cash")
 
-    def renewed(caps):
+    def renew(caps, count=0):
         proposal = linked.propose_link("securities", other, by="CCDC", name="cash", caps=caps)
         linked.vote_link("securities", proposal.number, other, by="CCDC")
-        [link] = linked.links("securities")
-        return [each.cap for each in link.assets]
+        wait_until(lambda: len(linked.links("securities")[0].assets) == count)  # A later block enacts the proposal.
 
-    assert len(renewed({bond: 5, cash: 7})) == 2
-    assert renewed({bond: None}) == [700]
+    renew({bond: 5, cash: 7}, 2)
+    renew({bond: None}, 1)
+    assert [each.cap for each in linked.links("securities")[0].assets] == [700]
     for caps, refusal in ({bond: None}, "not among the present caps"), ({cash: None}, "would remain"):
         with pytest.raises(InvalidInput, match=refusal):
-            renewed(caps)
+            renew(caps)
 
 
 def test_the_fixture_settles_a_sale(p2pledger_linked):
