@@ -58,7 +58,8 @@ def test_netted_cash_is_owed_until_its_cycle_closes(cluster: Cluster, market: Ma
 def test_repos_are_loans_with_their_collateral(cluster: Cluster, market: Market, tmp_path: Path) -> None:
     do, sides = cluster.ledger().market, {"seller": "broker-5", "buyer": "broker-6", "money": CASH}
     do.publish_value(by="CSDC", name=BOND, day=market.day(0), value="100").check()
-    do.agree_repo_terms(by="broker-5", other="broker-6", money=CASH, eligible=f"{BOND},2%", publishers="CSDC").check()
+    terms = {"money": CASH, "eligible": f"{BOND},2%", "publishers": "CSDC", "calendar": ""}  # Repos start at once.
+    do.agree_repo_terms(by="broker-5", other="broker-6", **terms).check()
     for kind, units in (("pledged_repo", 10), ("title_transfer", 20)):
         do.open_repo(**sides, kind=kind, asset=BOND, units=units, rate="1.8%").check()
     catch_up(cluster)

@@ -127,7 +127,9 @@ def test_repos_and_redemptions_are_posted_against_payment(office: Office, cluste
     with accept_risk():
         do.announce_action(by="CCDC", kind="redemption", asset=BOND, per=1, money=CASH, amount="0.01", **days).check()
     ledger.transfer("broker-8", "CCDC", CASH, 200_000).check()
-    do.fund_action(action=office.lines("asset", "action", "list", BOND)[0]["action"], money=CASH, amount=200_000).check()
+    do.fund_action(
+        action=office.lines("asset", "action", "list", BOND)[0]["action"], money=CASH, amount=200_000
+    ).check()
     advance(cluster, 5)
     for who, kind, sign in (("broker-5", "REPU", -1), ("broker-6", "RVPO", 1)):
         assert [each[1:] for each in postings(office, who)] == [
