@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from decimal import Decimal
 from itertools import count
+from pathlib import Path
 from typing import Any, Final, Self
 
 from p2pledger import core
@@ -29,6 +32,7 @@ from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
 from p2pledger.client.api.preparing.amendments import confirm_dropped_items
 from p2pledger.cluster.times import duration_ms
 from p2pledger.engine.directory.applications import (
+    Applications,
     ApplicationSource,
     allow_applications,
     genesis_entry,
@@ -38,14 +42,16 @@ from p2pledger.engine.directory.applications import require_application as requi
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
 from p2pledger.lab.determinism import InvariantBroken, Twin
-from p2pledger.market.conditions.applications import require_application
+from p2pledger.market.conditions.applications import require_application, schedule_upgrade
 from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
+from p2pledger.market.rule import Refused as RuleRefused
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.applications.code import require_votable
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
@@ -92,6 +98,8 @@ class Sandbox(Chain):
     ``check_determinism=False`` turns that off.
     """
 
+    _is_restored = False
+
     def __init__(
         self,
         accounts: Iterable[str],
@@ -132,14 +140,52 @@ class Sandbox(Chain):
         )
         refuse_founding(genesis.check().rules)
         super().__init__(genesis, node_key, application=code)
+        self._accounts = {member.name: member.account for member in genesis.members}
         self._twin = Twin() if code and check_determinism else None
         if code is not None:
             if self._twin is not None:
                 self._twin.begin(genesis, code, self.state)
             self._check_invariants()
-        self._accounts = {member.name: member.account for member in genesis.members}
         self._salts = count()  # Copies share it, so their transactions differ.
         self.opening = tuple(block for asset, units in holdings.items() for block in self._fund(asset, units, names))
+
+    @classmethod
+    def from_backup(
+        cls,
+        path: str | os.PathLike[str],
+        accounts: Iterable[str] = (),
+        *,
+        application: Applications = None,
+        installed: bool = False,
+    ) -> Self:
+        """Return a sandbox with the newest state in a node's backup. The network and the file do not change.
+
+        It is the only validator, and it has new keys for the parties that ``accounts`` names. ``application`` gives the
+        versions that the network has run. With ``installed`` it runs the backup's own copies, so you must trust the
+        file. It does not check determinism. Raises BadConfiguration ``bad_backup``, InvalidInput ``unknown_account``,
+        or NodeStopped ``application_missing``.
+        """
+        from p2pledger.lab.backup_states import find_accounts, load_backup, replace_keys  # It loads a node's storage.
+
+        if isinstance(accounts, str):
+            raise InvalidInput("accounts must be a list of names", code="usage")
+        genesis, block, state = load_backup(Path(path), application, installed=installed)
+        self, node_key = cls.__new__(cls), development_keypair(0, "node", _ISSUER)
+        Chain.__init__(self, genesis, node_key)
+        self._accounts = find_accounts(state, list(map(convert_text, accounts)))
+        self._keys = {name: development_keypair(0, "member", name) for name in self._accounts}
+        keys = {self._accounts[name]: key for name, key in self._keys.items()}
+        self._block = block
+        self._replace_state(replace_keys(state, Validator(node_key.public_key, 1, _ISSUER), keys))
+        self._twin, self._salts, self._is_restored, self.opening = None, count(), True, ()
+        return self
+
+    def _replace_state(self, state: core.Version) -> None:
+        self._outcome = replace(self._outcome, version=state, state_root=state.root())
+
+    def account(self, name: str) -> bytes:
+        """Return the account of a member. Raises InvalidInput ``unknown_account``."""
+        return self._accounts.get(name) or super().account(name)
 
     def keypair(self, name: str) -> Keypair:
         """Return a member's key. Raises InvalidInput ``unknown_account``."""
@@ -175,7 +221,9 @@ class Sandbox(Chain):
         if isinstance(operations, Operation):
             raise InvalidInput("operations must be a list", hint="Write sign([operation], ...)", code="usage")
         valid_until = self.height + self.genesis.parameters.replay_window
-        body = Transaction(self.genesis.network_id, valid_until, self._salt(), self.account(payer), tuple(operations))
+        body = Transaction(
+            self.genesis.network_id, valid_until, self._salt(), self.account(payer), tuple(operations), self._max_fee
+        )
         return body.sign([each if isinstance(each, Keypair) else self.keypair(each) for each in (payer, *others)])
 
     def transfer(self, source: str, target: str, asset: str, units: int) -> bytes:
@@ -258,7 +306,9 @@ class Sandbox(Chain):
         payments = payments_of(pay, self._decimals()) or None
         call = self.operation("call_application", by=account.hex(), method=method, arguments=data, payments=payments)
         valid_until = self.height + self.genesis.parameters.replay_window
-        return Transaction(self.genesis.network_id, valid_until, self._salt(), account, (call,)).sign([key])
+        return Transaction(self.genesis.network_id, valid_until, self._salt(), account, (call,), self._max_fee).sign(
+            [key]
+        )
 
     def query(self, method: str, /, **arguments: object) -> QueryResult:
         """Return the result of one of the application's queries. It raises as ``Ledger.query`` does."""
@@ -283,13 +333,28 @@ class Sandbox(Chain):
         Raises Refused if it is in force already, and P2PLedgerError ``upgrade_failed`` if its ``migrate`` fails.
         """
         require_genesis_application(self.genesis)  # Before the file is executed.
-        code, issuer = read_application(application), self._accounts[_ISSUER]
+        code = read_application(application)
         require_votable(code)
         allow_applications(self.genesis, code)
         if self._twin is not None:
             self._twin.allow(code)
-        option = Option("yes", (UpgradeApplication(code.name, code.digest).encode(),))
-        proposal = Propose(issuer, self._salt(), f"Upgrade to {code.name}", (option,))
+        enact = self._schedule_upgrade if self._is_restored else self._vote_for_upgrade
+        enact(UpgradeApplication(code.name, code.digest))
+        traceback = ""
+        while require_application(Books(self.state)).next_name:
+            self.execute(self.build())
+            traceback += "".join(fault.traceback for fault in self._outcome.faults if fault.item == APPLICATION_ITEM)
+        height = self.height
+        while (status := self._view("application_status")).phase.is_running:
+            self.execute(self.build())
+        if ((row := require_application(Books(self.state))).name, row.digest) != (code.name, code.digest):
+            what = f"{code.name}.migrate has failed, so the old version stays"
+            raise P2PLedgerError(what, why=traceback or status.reason or "it has raised Reject", code="upgrade_failed")
+        return height
+
+    def _vote_for_upgrade(self, change: UpgradeApplication) -> None:
+        issuer = self._accounts[_ISSUER]
+        proposal = Propose(issuer, self._salt(), f"Upgrade to {change.name}", (Option("yes", (change.encode(),)),))
         for operation in proposal, CastVote(issuer, proposal.id, (1,)):
             result = self.execute(self.build([self.sign([operation], _ISSUER)]))
             if not (receipt := result.receipts()[0]).succeeded:
@@ -297,21 +362,31 @@ class Sandbox(Chain):
         self.execute(self.build())  # It enacts the proposal.
         if not require_application(Books(self.state)).next_name:
             raise P2PLedgerError("the upgrade was accepted, but is not enacted yet", code="proposal_pending")
-        while (row := require_application(Books(self.state))).next_name:
-            self.execute(self.build())
-        if (row.name, row.digest) != (code.name, code.digest):
-            why = "".join(fault.traceback for fault in self._outcome.faults[-1:]) or "it has raised Reject"
-            what = f"{code.name}.migrate has failed, so the old version stays"
-            raise P2PLedgerError(what, why=why, code="upgrade_failed")
-        return self.height
+
+    def _schedule_upgrade(self, change: UpgradeApplication) -> None:
+        """Skip the vote, since a backup's voters have other keys, and their rules may have a time lock."""
+        with self.state.branch() as branch:
+            try:
+                schedule_upgrade(books := Books(branch), self._place, change)
+            except RuleRefused as refusal:
+                raise Refused(Outcome(b"", self.height, self.time_ms, refusal.reason, 0, refusal.rule)) from None
+            books.post(branch)
+            self._replace_state(branch.commit())
+
+    @property
+    def _max_fee(self) -> int:
+        """A backup's network may charge fees."""
+        return U64_MAX if self._is_restored else 0
 
     @property
     def _place(self) -> BlockContext:
         return BlockContext(self.height, self.time_ms, self._spec, self._next_rules)
 
     def _view(self, name: str, *arguments: Value) -> Any:
+        key = bytes(32)
+        operator = Reader(self.state, key, node_key=key)  # A backup's network may be closed.
         try:
-            return response_of(Reading(self.state, self._place, bytes(32)), name, arguments)
+            return response_of(Reading(self.state, self._place, key, operator), name, arguments)
         except NoView as refusal:
             raise InvalidInput(refusal.sentence, code=refusal.code) from None
 

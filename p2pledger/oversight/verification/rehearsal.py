@@ -43,6 +43,8 @@ from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.market.changes import UpgradeApplication
 
 _TRANSFER_TIMEOUT_S: Final = 5.0
+_RECORD_DELAY_S: Final = 0.5
+"""A node reports a final block shortly before it records it. The rehearsal must see a call that has just returned."""
 _POLL_S: Final = 0.05
 
 
@@ -76,6 +78,7 @@ def rehearse_upgrade(directory: Path, code: ApplicationCode, *, is_proposed: boo
     folders = [node_directory(directory, name) for name in stored_nodes(directory)]
     if not (folders := [each for each in folders if (each / CHAIN_FILE).exists()]):
         return None
+    time.sleep(_RECORD_DELAY_S)
     folder = max(folders, key=lambda each: _final_height(each, genesis))
     allow_installed(folder, genesis)
     allow_code(genesis.network_id, code)

@@ -14,6 +14,7 @@ import pytest
 import p2pledger
 from p2pledger import sync
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
+from p2pledger.validation import Sandbox
 from tests.cli.commands import environment
 from tests.cluster.institutions.market import KEEPER
 from tests.market.features.applications.files import write_package
@@ -90,6 +91,24 @@ def test_a_migration_that_fails_on_the_real_state_is_refused_or_reported(market)
     assert "has failed" in waited.data + waited.talk
     assert market.at("A", "application", "show")["status"]["reason"] == "application_failed"
     assert board(market) == 21
+
+
+def test_a_sandbox_starts_from_a_backup(market):
+    first = write_package(market.home / "v1", 2)
+    found(market, ["A"], first, "--set", "epoch_blocks=16")
+    height, backup = market.at("A", "application", "call", "board", "cars=7", "--by", "A")["height"], market.home / "b"
+    wait_until(lambda: backup.unlink(missing_ok=True) or market.at("A", "node", "backup", backup)["height"] >= height)
+    with pytest.raises(p2pledger.InvalidInput, match="no party 'Z'"):
+        Sandbox.from_backup(backup, ["Z"], application=first)
+    sandbox = Sandbox.from_backup(backup, ["A"], installed=True)
+    assert (sandbox.query("cars").value, sandbox.call("board", by="A", cars=1).value) == (7, 3)
+    with pytest.raises(p2pledger.P2PLedgerError, match="ZeroDivisionError"):
+        sandbox.upgrade_application(with_migration(market.home / "v2", 3, "return 1 // (after != 2) + (after or 0)"))
+    sandbox.upgrade_application(
+        with_migration(market.home / "v3", 4, "return None if after == 40 else (after or 0) + 1")
+    )
+    assert (sandbox.call("board", by="A", cars=1).value, sandbox.query("cars").value) == (5, 9)
+    assert market.at("A", "application", "query", "cars")["value"] == 7
 
 
 def run_in_new_python(*words):
