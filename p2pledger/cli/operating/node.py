@@ -239,13 +239,16 @@ def run(
     institution = Institution.load(directory)
     genesis, folder, card = institution.node_genesis(), institution.node_folder, institution.card
     if application and genesis.application:
-        from p2pledger.engine.directory.applications import read_applications
+        from p2pledger.engine.directory.applications import find_installed, read_applications
         from p2pledger.oversight.verification.replacements import require_same_history
 
         allow_applications(genesis, application)
         for code in read_applications(application):
             if code.replaces:
                 require_same_history(directory, code)
+            elif find_installed(folder, genesis.application.digest) and not find_installed(folder, code.digest):
+                version = f"{code.name} {code.digest.hex()[:16]}"
+                warn(f"{code.path} is a new version, {version}. It runs only where a vote has accepted it")
     install_applications(folder, genesis, application)
     if verify and (folder / CHAIN_FILE).exists():
         audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import ast
 import json
 import re
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from p2pledger.engine.directory.application_effects import require_no_effects
 from p2pledger.engine.directory.application_sources import PROVIDED_MODULES
 from p2pledger.primitives.applications.code import ApplicationCode
-from p2pledger.primitives.applications.packages import (
-    Package,
-    executed_nodes,
-    imported_names,
-    is_package,
-    module_name_of,
-)
+from p2pledger.primitives.applications.packages import Package, imported_names, is_package, module_name_of
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -24,7 +18,6 @@ if TYPE_CHECKING:
     from importlib.metadata import Distribution
 
 _DYNAMIC_IMPORTERS: Final = frozenset({"importlib", "pkgutil", "runpy", "zipimport"})
-_FILE_READER: Final = re.compile(r"(io\.|os\.)?open|.*\.read_(text|bytes)")
 LIBRARY_HINT: Final = "Install the libraries that the application's __requires__ states"
 
 
@@ -44,18 +37,13 @@ def require_libraries(code: ApplicationCode) -> None:
 
 
 def require_stated_imports(code: ApplicationCode) -> None:
-    """Raise InvalidInput ``bad_application`` if a version uses code or files that no hash or version fixes."""
+    """Raise InvalidInput ``bad_application`` if a version uses code or input that no hash or version fixes."""
     files = Package.decode(code.source).files if is_package(code.source) else {"": code.source}
     imported = {name.partition(".")[0] for path, source in files.items() for name in imported_names(source, path)}
     imported -= {module_name_of(path).partition(".")[0] for path in files}
     if dynamic := sorted(imported & _DYNAMIC_IMPORTERS):
         raise _unfixed_import(code, dynamic[0], "it loads code that the hash does not cover", "Use import statements")
-    for path, source in files.items():
-        for node in executed_nodes(source):
-            if isinstance(node, ast.Call) and _FILE_READER.fullmatch(ast.unparse(node.func)):
-                what, why = f"the application reads a file, in line {node.lineno}", "its hash does not cover files"
-                hint = "Put the data into a module"
-                raise InvalidInput(what, where=path or code.path, why=why, hint=hint, code="bad_application")
+    require_no_effects(files, code.path)
     if not (outside := sorted(imported - PROVIDED_MODULES)):
         return
     from importlib import metadata  # Importing it takes long, and most applications use no library.

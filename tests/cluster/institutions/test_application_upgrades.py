@@ -93,6 +93,17 @@ def test_a_migration_that_fails_on_the_real_state_is_refused_or_reported(market)
     assert board(market) == 21
 
 
+def test_an_operator_is_told_of_an_edited_helper_and_reads_a_traceback(market):
+    found(market, ["A"], first := write_package(market.home / "v1", 2))
+    assert market.tried("A", "application", "call", "board", "cars=-1", "--by", "A").code != 0
+    wait_until(lambda: "rounding.py:3 in checked\n    ValueError\n" in market.said("A"))
+    # The running node's lock ends each of these starts, after it has read the code.
+    assert "new version" not in market.tried("A", "node", "run", "--application", first).talk
+    edited = write_package(market.home / "v1", 3)
+    assert "is a new version" in market.tried("A", "node", "run", "--application", edited).talk
+    assert board(market) == 21
+
+
 def test_a_sandbox_starts_from_a_backup(market):
     first = write_package(market.home / "v1", 2)
     found(market, ["A"], first, "--set", "epoch_blocks=16")

@@ -29,6 +29,8 @@ _PRINTED_EVENT_PREFIXES: Final = (
     "rules",
 )
 """The prefixes of the events that are printed, besides health, warnings and errors. The log has all events."""
+_EVENTS_WITH_STACKS: Final = {"application_failed": "traceback", "slow_application": "stack"}
+"""The field of each event that is printed below it, as indented lines."""
 
 
 def run_in_foreground(config: ServerConfig, echo: Callable[[str], None], *, keeps_session_key: bool = False) -> None:
@@ -43,7 +45,7 @@ def run_in_foreground(config: ServerConfig, echo: Callable[[str], None], *, keep
     warnings = LogLimit(lambda event, count: print_line(f"warning: {count} more of {event} are in node.log"), limit=10)
 
     def print_event(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-        reported = dict(fields)
+        reported, stack = dict(fields), ""
         if event == "health":
             line = f"{reported['state']}: {reported['sentence']}"
         elif event == "root_agrees" and reported["name"] not in compared:
@@ -53,9 +55,13 @@ def run_in_foreground(config: ServerConfig, echo: Callable[[str], None], *, keep
             is_main = level in ("error", "critical") or event.startswith(_PRINTED_EVENT_PREFIXES)
             if not (is_main or (level == "warning" and warnings.take(event))):
                 return
-            parts = [str(value) if name == "sentence" else f"{name} {value}" for name, value in fields]
+            if event in _EVENTS_WITH_STACKS:
+                stack = str(reported.pop(_EVENTS_WITH_STACKS[event], ""))
+            parts = [str(value) if name == "sentence" else f"{name} {value}" for name, value in reported.items()]
             line = ("" if is_main else "warning: ") + (f"{event}: {', '.join(parts)}" if parts else event)
         print_line(line)
+        for each in stack.splitlines():
+            print_line(f"    {each}")
 
     async def run() -> None:
         async with trio.open_nursery() as nursery:

@@ -1,7 +1,6 @@
 """An application with every kind of mistake, and its later versions."""
 
 import json
-import os
 
 from p2pledger.application import Account, Application, Context, Reject, invariant, query, scheduled, transaction
 
@@ -80,7 +79,7 @@ class Probe(Application):
 
     @transaction
     def leak(self, ctx: Context) -> None:
-        ctx.store["process", 7] = os.getpid()
+        ctx.store["process", 7] = __import__("os").getpid()  # The commands would refuse an import statement.
 
     @transaction
     def plan(self, ctx: Context, first: int, count: int, method: str = "ring") -> None:

@@ -81,9 +81,51 @@ def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
         read_application(write(tmp_path / "d.py", f"__requires__ = ['attrs>=1']{LONE}"))
 
 
-def test_a_data_file_is_refused(tmp_path):
-    with pytest.raises(InvalidInput, match="reads a file"):
-        require_stated_imports(read_application(write(tmp_path / "a.py", f"def rates(): return open('rates'){LONE}")))
+@pytest.mark.parametrize(
+    ("source", "problem"),
+    [
+        ("def rates(): return open('rates')", "reads a file, with open in line 4"),
+        ("def rates(path): return (path / 'rates').read_text()", "reads a file, with read_text"),
+        ("from pathlib import Path\ndef audit(): Path('log').open('a')", "file, with pathlib.Path in line 5"),
+        ("import os.path as paths\nIS_LIVE = paths.exists('live')", "file, with os.path.exists"),
+        ("import configparser\nSETTINGS = configparser.ConfigParser()", "reads a file"),
+        ("import os\nFEE = int(os.environ.get('FEE', 5))", "machine, with os.environ.get"),
+        ("from os import environ as settings\ndef fee(): return settings['FEE']", "machine, with os.environ"),
+        ("from os import *", "machine, with os.*"),
+        ("def end():\n    import os\n    os._exit(1)", "machine, with os._exit in line 6"),
+        ("import threading\nLOCK = threading.Lock()", "other work, with threading.Lock"),
+        ("import concurrent.futures\ndef pool(): return concurrent.futures.ThreadPoolExecutor()", "other work"),
+        ("from urllib import request\ndef rate(url): return request.urlopen(url)", "uses the network"),
+        ("def check(): raise MemoryError('too long')", "stops its node, with MemoryError"),
+        ("def check(): raise KeyboardInterrupt", "stops its node"),
+    ],
+)
+def test_files_the_machine_threads_and_the_network_are_refused(tmp_path, source, problem):
+    with pytest.raises(InvalidInput) as raised:
+        require_stated_imports(read_application(write(tmp_path / "a.py", source + LONE)))
+    assert problem in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "import os, pathlib\nNAME = os.path.join('a', pathlib.PurePosixPath('b/c').name)",
+        "import http, sys, urllib.parse\nUSED = urllib.parse.quote, http.HTTPStatus.OK, sys.maxsize",
+        "import asyncio, os\nif __name__ == '__main__':\n    asyncio.run(os.environ['TASK'])",
+        "def first(queue, auction): return queue.pop(), auction.open()",
+        "import requests\nFEE = requests.FEE",
+    ],
+)
+def test_harmless_uses_of_those_names_are_accepted(tmp_path, source):
+    (tmp_path / "requests.py").write_text("FEE = 3\n")
+    code = read_application(write(tmp_path / "a.py", source + LONE))
+    require_stated_imports(code)
+    Sandbox(["alice"], application=code, check_determinism=False).call("run", by="alice")
+
+
+def test_a_helper_that_reads_the_environment_is_named(tmp_path):
+    with pytest.raises(InvalidInput, match=r"os\.getenv in line 1.*ferry/rates\.py"):
+        require_stated_imports(read_application(write_package(tmp_path, "0; import os; PER_CAR = os.getenv('CAR', 2)")))
 
 
 @pytest.mark.parametrize(("module", "why"), [("loose_tariff", "would go unnoticed"), ("importlib", "does not cover")])
