@@ -62,7 +62,7 @@ from p2pledger.engine.storage.salvage import is_vote_log_damage, open_salvaging,
 from p2pledger.engine.storage.scratch import remove_abandoned_scratch
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
-from p2pledger.primitives.applications.code import find_code
+from p2pledger.primitives.applications.code import find_version
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError, leaf_exceptions
@@ -126,7 +126,7 @@ async def _open_once(
     async with AsyncExitStack() as opened:
         opened.push_async_callback(stop_signers, [keypair])
         if entry := genesis.application:
-            find_code(genesis.network_id, entry.digest, entry.name)  # Other code must not get as far as a vote.
+            find_version(genesis.network_id, entry.digest, entry.name)  # Other code must not get as far as a vote.
             opened.enter_context(watch_slow_calls(journal.write))
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_open_store(config, genesis, keypair, journal, has_peers))

@@ -42,6 +42,7 @@ class UpgradeRow(PartRow):
     """The newest upgrade. There is at most one such row.
 
     ``cursor`` is what the last of its ``rounds`` has returned, and ``held`` counts the wake-ups that it has held.
+    While it is finishing, ``cursor`` is the reference of the wake-up that it has released last.
     ``reason`` is empty unless the migration has failed.
     """
 

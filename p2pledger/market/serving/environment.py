@@ -9,7 +9,7 @@ from __future__ import annotations
 from p2pledger.engine.directory.application_libraries import LIBRARY_HINT, find_library_fault
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import pythons_in_force, require_application
-from p2pledger.primitives.applications.code import find_code
+from p2pledger.primitives.applications.code import find_version
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION, Genesis
 from p2pledger.primitives.errors import NodeStopped
 
@@ -27,7 +27,7 @@ def find_obstacle(state: Readable, genesis: Genesis, *, is_certified: bool) -> N
         )
     for name, digest in (row.name, row.digest), (row.next_name, row.next_digest):
         try:
-            fault = name and find_library_fault(find_code(genesis.network_id, digest, name))
+            fault = name and find_library_fault(find_version(genesis.network_id, digest, name))
         except NodeStopped as missing:
             hint = "Install exactly that code: p2pledger application install FILE:CLASS"
             return NodeStopped(missing.what, why=missing.why, hint=hint, code=missing.code)

@@ -10,13 +10,12 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import ModuleType
 from typing import Final
 
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Application, Method, methods_of
-from p2pledger.primitives.applications.metering.meter import Sealed
+from p2pledger.primitives.applications.metering.meter import LOADING, Sealed
 from p2pledger.primitives.applications.metering.sealing import seal
 from p2pledger.primitives.applications.modules import Modules
 from p2pledger.primitives.applications.packages import digest_of_source
@@ -31,7 +30,8 @@ class ApplicationCode:
 
     ``replaces`` is the hash of the version that it stands in for, if any. ``requirements`` are the libraries that its
     modules state, as NAME==VERSION. ``sealed`` is None if the code was loaded without metering, as a version needs that
-    was installed under rules version 9.
+    was installed under rules version 9. Only such a version may have a ``metering_fault``, which says why its modules
+    cannot be loaded with metering.
     """
 
     name: str
@@ -44,6 +44,7 @@ class ApplicationCode:
     replaces: bytes = b""
     requirements: tuple[str, ...] = ()
     sealed: Sealed | None = field(default=None, repr=False)
+    metering_fault: str = ""
 
 
 @dataclass(slots=True)
@@ -58,11 +59,18 @@ class _Versions:
 
 _networks: Final = defaultdict[bytes, _Versions](_Versions)
 _modules: Final[dict[tuple[bytes, bool], Modules]] = {}
-_loading: Final = ContextVar("loading", default="")
 
 
-def load_code(source: bytes, name: str, path: str, *, is_metered: bool = True) -> ApplicationCode:
+def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
     """Execute a file or a package, and return its class ``name``. Raises InvalidInput ``bad_application``."""
+    try:
+        return _load_class(source, name, path, is_metered=True)
+    except InvalidInput as error:
+        fault = f"{error.where}: {error.why or error.what}"
+    return replace(_load_class(source, name, path, is_metered=False), metering_fault=fault)
+
+
+def _load_class(source: bytes, name: str, path: str, *, is_metered: bool) -> ApplicationCode:
     digest = digest_of_source(source)
     key = digest, is_metered
     loaded = _modules.get(key) or _modules.setdefault(key, _execute_modules(source, digest, path, is_metered))
@@ -105,10 +113,10 @@ def _is_application(value: object) -> bool:
 
 
 def _execute_modules(source: bytes, digest: bytes, path: str, is_metered: bool) -> Modules:
-    if outer := _loading.get():
+    if outer := LOADING.get():
         why, hint = "every node executes the file", 'Put that code under: if __name__ == "__main__":'
         raise InvalidInput("the file loads an application itself", where=outer, why=why, hint=hint, code="usage")
-    modules, token = None, _loading.set(path)
+    modules, token = None, LOADING.set(path)
     try:
         modules = Modules(source, digest, path, is_metered=is_metered)
         modules.execute()
@@ -123,7 +131,7 @@ def _execute_modules(source: bytes, digest: bytes, path: str, is_metered: bool) 
             code="bad_application",
         ) from None
     finally:
-        _loading.reset(token)
+        LOADING.reset(token)
 
 
 def allow_code(network_id: bytes, code: ApplicationCode) -> None:
@@ -145,8 +153,15 @@ def reload_code(network_id: bytes) -> None:
         loaded[key] = load_code(code.source, code.name, code.path)
 
 
+def require_meterable(code: ApplicationCode) -> None:
+    """Raise InvalidInput ``bad_application`` for code that can only be a version from rules version 9."""
+    if code.metering_fault:
+        raise InvalidInput("the application cannot be loaded", why=code.metering_fault, code="bad_application")
+
+
 def require_votable(code: ApplicationCode) -> None:
-    """Raise InvalidInput ``bad_application`` for a replacement, which would also run for the blocks before its vote."""
+    """Raise InvalidInput ``bad_application`` for a replacement, or for code that cannot be metered."""
+    require_meterable(code)
     if code.replaces:
         why, hint = "it would also run for earlier blocks", "Remove the line 'replaces'"
         raise InvalidInput(
@@ -159,18 +174,22 @@ def allow_finder(network_id: bytes, place: str, finder: Callable[[bytes, str], A
     _networks[network_id].finders[place] = finder
 
 
-def find_code(network_id: bytes, digest: bytes, name: str, *, is_metered: bool = True) -> ApplicationCode:
-    """Return the code of a version. Raises NodeStopped ``application_missing``."""
-    versions = _networks[network_id]
-    code = _find_version(versions, digest, name)
+def find_code(network_id: bytes, digest: bytes, name: str, *, is_metered: bool) -> ApplicationCode:
+    """Return the code of a version, to run it. Raises NodeStopped ``application_missing``."""
+    versions, code = _networks[network_id], find_version(network_id, digest, name)
+    if is_metered and code.metering_fault:
+        what = f"the network runs the application {name} with metering, and it cannot be loaded so"
+        raise NodeStopped(what, why=code.metering_fault, code="application_missing")
     if is_metered:
         return code
     if (key := (code.digest, code.name)) not in versions.unmetered:
-        versions.unmetered[key] = load_code(code.source, code.name, code.path, is_metered=False)
+        versions.unmetered[key] = _load_class(code.source, code.name, code.path, is_metered=False)
     return versions.unmetered[key]
 
 
-def _find_version(versions: _Versions, digest: bytes, name: str) -> ApplicationCode:
+def find_version(network_id: bytes, digest: bytes, name: str) -> ApplicationCode:
+    """Return a version as ``load_code`` has loaded it. Raises NodeStopped ``application_missing``."""
+    versions = _networks[network_id]
     while replacement := versions.replacements.get(digest):  # Each names the hash of the last, so there is no cycle.
         digest, name = replacement.digest, replacement.name
     if code := versions.loaded.get((digest, name)):

@@ -25,6 +25,7 @@ from p2pledger.market.features.applications.running import (
 from p2pledger.market.features.applications.wake_ups import number_of
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.applications.code import find_version, require_meterable
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.chain.genesis import Genesis
@@ -44,6 +45,8 @@ def found_application(books: Books, genesis: Genesis) -> None:
     block = BlockContext(0, genesis.time_ms, Chainspec.of(genesis), genesis.rules)
     books.put_account(APPLICATION_ACCOUNT, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
     put_version(books, block, 1, entry.name, entry.digest)
+    if block.has(Gate.METERED_APPLICATIONS):
+        require_meterable(find_version(genesis.network_id, entry.digest, entry.name))
     code = code_in_force(books, block)
     if setup := code.methods.get("setup"):
         try:
@@ -56,8 +59,7 @@ def found_application(books: Books, genesis: Genesis) -> None:
 def wake(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run a wake-up, and return its cost."""
     row = books.row(ScheduledCall, ScheduledCall.key(reference))
-    if row is None:  # It was cancelled while a migration held it.
-        return 1
+    assert row is not None, "a wake-up of the application has no row"
     books.put(ScheduledCall, ScheduledCall.key(reference), None)
     code, meter, mark = code_in_force(books, block), Meter(CALL_STEPS), books.savepoint()
     try:

@@ -7,7 +7,7 @@ all the work, by the phase in ``UpgradeRow``:
     waiting      runs the first round                                        migrating, upgraded or failed
     migrating    runs a round, and saves the values that it first changes    migrating, finishing or undoing
     undoing      puts a page of the saved values back                        undoing or finishing
-    finishing    runs a held wake-up, or deletes a page of saved values      finishing, upgraded or failed
+    finishing    releases a held wake-up, or deletes a page of saved values  finishing, upgraded or failed
 
 While it is migrating or undoing, the store is in neither version's form. So no other method runs: calls and queries are
 refused, and due wake-ups are held. Only the store can be put back, so only the last round may do anything else.
@@ -31,7 +31,7 @@ from p2pledger.market.conditions.applications import (
 )
 from p2pledger.market.features.applications import lifecycle
 from p2pledger.market.features.applications.context import add_event
-from p2pledger.market.features.applications.rows import HeldWakeUp, SavedValue, StoreRow
+from p2pledger.market.features.applications.rows import HeldWakeUp, SavedValue, ScheduledCall, StoreRow
 from p2pledger.market.features.applications.running import HOOK_STEPS, QUERY_STEPS, run
 from p2pledger.market.features.governance.rows import proposal_numbered, put_proposal
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -66,13 +66,18 @@ def upgrade(books: Books, block: BlockContext, reference: bytes) -> int:
 
 def wake_or_hold(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run a wake-up, or hold it until a migration has ended and the wake-ups before it have run. Return the cost."""
-    if not is_migrating(books) and books.is_empty(HeldWakeUp.table, HeldWakeUp.prefix()):
-        return lifecycle.wake(books, block, reference)
     row = books.row(UpgradeRow, UPGRADE_KEY)
-    assert row is not None, "only an upgrade holds wake-ups"
+    if row is None or not _must_hold(books, row, reference):
+        return lifecycle.wake(books, block, reference)
     books.put(HeldWakeUp, HeldWakeUp.key(row.held.to_bytes(8)), HeldWakeUp(reference))
     books.put(UpgradeRow, UPGRADE_KEY, replace(row, held=row.held + 1))
     return 1
+
+
+def _must_hold(books: Books, row: UpgradeRow, reference: bytes) -> bool:
+    if row.phase is UpgradePhase.FINISHING:
+        return reference != row.cursor and not books.is_empty(HeldWakeUp.table, HeldWakeUp.prefix())
+    return is_migrating(books)
 
 
 def is_paged(code: ApplicationCode) -> bool:
@@ -173,13 +178,17 @@ def _end_migration(books: Books, block: BlockContext, row: UpgradeRow) -> None:
 def _finish(books: Books, block: BlockContext, row: UpgradeRow) -> int:
     if held := next(books.rows(HeldWakeUp), None):
         books.put(HeldWakeUp, held[0], None)
-        _continue(books, block.time_ms, row)
-        return lifecycle.wake(books, block, held[1].reference)
+        reference = held[1].reference
+        if call := books.row(ScheduledCall, ScheduledCall.key(reference)):
+            # It runs before the next step, as a task of its own. So a closed register postpones nothing else.
+            schedule(books, call.time_ms or block.time_ms, DueKind.WAKE_APPLICATION, reference)
+        _continue(books, block.time_ms, replace(row, cursor=reference))
+        return 1
     if page := _take_saved_values(books):
         _continue(books, block.time_ms + 1, row)
     else:
         phase = UpgradePhase.FAILED if row.reason else UpgradePhase.UPGRADED
-        books.put(UpgradeRow, UPGRADE_KEY, replace(row, phase=phase))
+        books.put(UpgradeRow, UPGRADE_KEY, replace(row, phase=phase, cursor=b""))
     return 1 + len(page) // _ROWS_PER_TASK
 
 

@@ -20,7 +20,7 @@ from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, Wr
 from typing import Any, Final
 
 from p2pledger.primitives.applications.interruption import WATCHDOGS
-from p2pledger.primitives.applications.metering.meter import Meter, active_meter, state_error
+from p2pledger.primitives.applications.metering.meter import LOADING, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
 from p2pledger.primitives.applications.metering.prices import FUNCTION_PRICES, METHOD_PRICES, price_format
 from p2pledger.primitives.applications.metering.sets import SortedFrozenSet, SortedSet, with_order
@@ -63,7 +63,7 @@ _CHANGING: Final = _names(
 """These change their first argument, and read little of it."""
 _UNBOUNDED: Final = _names(
     itertools="combinations combinations_with_replacement count cycle permutations product repeat"
-)
+) | {"from_iterable"}
 _CONSUMING: Final = _names(builtins="sorted sum", math="prod") | {"join"}
 """The price of these depends on all items of their first argument, which may be an iterator."""
 _CALLBACK_POSITIONS: Final = {
@@ -71,21 +71,31 @@ _CALLBACK_POSITIONS: Final = {
     **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
     **dict.fromkeys(_names(itertools="accumulate groupby"), 1),
 }
-_TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field")
+_TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
 _NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES, "functools.cmp_to_key"} | _names(
     builtins="frozenset set"
 )
-_REFUSALS: Final = {
+_READS_CLOCK: Final = "differs between validators: use ctx.time_ms"
+_READS_ZONE: Final = "uses the validator's own time zone: use a datetime with a zone, such as UTC"
+_UNREPEATABLE: Final = {
     **dict.fromkeys(
-        _names(time="monotonic monotonic_ns perf_counter perf_counter_ns process_time time time_ns")
-        | _names(datetime="now today utcnow"),
-        "differs between validators: use ctx.time_ms",
+        _names(time="clock_gettime clock_gettime_ns monotonic monotonic_ns perf_counter perf_counter_ns time time_ns")
+        | _names(time="process_time process_time_ns thread_time thread_time_ns", datetime="now today utcnow"),
+        _READS_CLOCK,
     ),
+    **dict.fromkeys(_names(time="ctime localtime mktime"), _READS_ZONE),
     **dict.fromkeys(
         _names(posix="getrandom urandom", uuid="uuid1 uuid4 uuid6 uuid7")
         | _names(secrets="randbelow token_bytes token_hex token_urlsafe"),
         "differs between validators: count in ctx.store, or let the caller give the value",
     ),
+}
+_TIME_POSITIONS: Final = {"time.asctime": 0, "time.gmtime": 0, "time.strftime": 1}
+"""Without an argument at this position, these read the clock."""
+_ZONE_POSITIONS: Final = {"astimezone": 0, "fromtimestamp": 1}
+"""Without an argument at this position, these use the local time zone."""
+_CHECKED_WHILE_LOADING: Final = {*_UNREPEATABLE, *_TIME_POSITIONS, *_ZONE_POSITIONS, "random.Random", "timestamp"}
+_REFUSALS: Final = {
     **dict.fromkeys(_names(time="sleep", builtins="input"), "would hold up every block: use ctx.wake_at"),
     **dict.fromkeys(_names(builtins="eval exec"), "runs code whose steps are not counted"),
 }
@@ -117,13 +127,19 @@ def guard_call(function: Any) -> Any:
     meter = active_meter()
     if name == "builtins.breakpoint" and WATCHDOGS:
         return lambda *_, **__: None
-    if name in _FREE or (meter is None and name not in _NEEDED_WHILE_LOADING and not isinstance(receiver, SETS)):
+    if name in _FREE or (meter is None and not _needs_guard_outside_run(receiver, name)):
         return function
     if name in _CONSTANT_METHODS and isinstance(receiver, _CONTAINERS) and not isinstance(receiver, SETS):
         if meter and name in _CHANGING_METHODS:
             meter.require_unsealed(receiver)
         return function
     return functools.partial(_call, function, receiver, name)
+
+
+def _needs_guard_outside_run(receiver: Any, name: str) -> bool:
+    if LOADING.get() and (name in _CHECKED_WHILE_LOADING or isinstance(receiver, Random)):
+        return True
+    return name in _NEEDED_WHILE_LOADING or isinstance(receiver, SETS)
 
 
 def _counts_itself(function: object) -> bool:
@@ -145,7 +161,11 @@ def _guard_callback(function: Any) -> Any:
     """Return a function that is guarded each time that a library calls it, which may be in a later call."""
     if _counts_itself(function):
         return function
-    return lambda *arguments, **options: guard_call(function)(*arguments, **options)
+    return functools.partial(_call_guarded, function)  # Sealing looks into a partial.
+
+
+def _call_guarded(function: Any, /, *arguments: Any, **options: Any) -> Any:
+    return guard_call(function)(*arguments, **options)
 
 
 def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: Any) -> Any:
@@ -157,8 +177,10 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     if name == "pop" and isinstance(receiver, set):
         return SortedSet.pop(receiver)  # type: ignore[arg-type]
     _guard_callbacks(name, arguments, options)
-    if meter := active_meter():
-        _require_allowed(meter, receiver, name, arguments, options)
+    if (meter := active_meter()) or LOADING.get():
+        _require_repeatable(receiver, name, arguments, options)
+    if meter:
+        _require_allowed(meter, receiver, name, arguments)
         if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
             arguments[0] = list(arguments[0])
         _charge(meter, receiver, name, arguments, options)
@@ -171,9 +193,10 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
 
 
 def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -> None:
-    if name in _TAKING_FACTORIES:
-        arguments[:1] = map(_sorted_factory, arguments[:1])
-        options.update({key: _sorted_factory(value) for key, value in options.items()})
+    if name == "collections.defaultdict":
+        arguments[:1] = map(_guard_factory, arguments[:1])
+    elif name in _TAKING_FACTORIES and "default_factory" in options:
+        options["default_factory"] = _guard_factory(options["default_factory"])
     elif name == "functools.cmp_to_key":
         arguments[:1] = map(uncounted, arguments[:1])
     elif (position := _CALLBACK_POSITIONS.get(name, len(arguments))) < len(arguments):
@@ -183,17 +206,36 @@ def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -
             options[key] = _guard_callback(options[key])
 
 
-def _sorted_factory(factory: object) -> object:
+def _guard_factory(factory: object) -> object:
+    if not isinstance(factory, type):
+        return _guard_callback(factory)
     return SortedSet if factory is set else SortedFrozenSet if factory is frozenset else factory
 
 
-def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> None:
-    """Raise for a call whose result would differ between validators, or that would change a sealed object."""
-    if why := _REFUSALS.get(name):
-        raise RuntimeError(f"{name.partition('.')[2]}() {why}")
+def _require_repeatable(receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> None:
+    """Raise for a call that reads a clock, the local time zone, or random numbers without a seed."""
+    why = _UNREPEATABLE.get(name)
+    if name in _TIME_POSITIONS and arguments[_TIME_POSITIONS[name] :] in ([], [None]):
+        why = _READS_CLOCK
+    elif _uses_local_zone(receiver, name, arguments, options):
+        why = _READS_ZONE
+    if why:
+        raise RuntimeError(f"{name.rpartition('.')[2]}() {why}")
     is_unseeded = name == "random.Random" and all(each is None for each in (*arguments, *options.values()))
     if is_unseeded or receiver is _SHARED_RANDOM or type(receiver) is SystemRandom:
         raise RuntimeError("random numbers differ between validators: use Random(seed), with a seed from the state")
+
+
+def _uses_local_zone(receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> bool:
+    if name in ("astimezone", "timestamp") and getattr(receiver, "tzinfo", True) is None:
+        return True
+    return name in _ZONE_POSITIONS and (arguments[_ZONE_POSITIONS[name] :] or [options.get("tz")])[0] is None
+
+
+def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any]) -> None:
+    """Raise for a call that a method may not make, or that would change a sealed object."""
+    if why := _REFUSALS.get(name):
+        raise RuntimeError(f"{name.partition('.')[2]}() {why}")
     if name == "builtins.hash" and not meter.is_comparing:
         raise RuntimeError("hash() differs between validators: use hashlib")
     if name in _CHANGING_METHODS or (id(receiver) in meter.sealed and isinstance(receiver, Iterator | Random)):

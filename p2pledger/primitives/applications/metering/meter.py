@@ -61,3 +61,5 @@ def state_error(name: str) -> TypeError:
 ACTIVE_METER: Final = ContextVar[Meter | None]("meter", default=None)
 """The meter of the running method. There is none while a module is loaded, or while a tool runs ``workload``."""
 active_meter: Final = ACTIVE_METER.get
+LOADING: Final = ContextVar("loading", default="")
+"""The path of the application whose modules are being executed, if any."""

@@ -28,7 +28,10 @@ _GUARD_STEPS: Final = 2
 _CALL_STEPS: Final = 4
 _FUNCTION_STEPS: Final = 20
 _MAX_SHORT_BRANCH_STEPS: Final = 24
-_UNCOUNTED: Final = frozenset({"__del__", "__eq__", "__ge__", "__gt__", "__hash__", "__le__", "__lt__", "__ne__"})
+_UNCOUNTED: Final = frozenset(
+    f"__{name}__" for name in ("bool", "del", "eq", "ge", "gt", "hash", "le", "len", "length_hint", "lt", "ne")
+)
+"""How often Python calls these depends on its version, or on the hash seed."""
 _UNTOUCHED_FIELDS: Final = frozenset({"annotation", "returns", "pattern", "type_params"})
 _IDENTITY: Final = (ast.Is, ast.IsNot)
 _OPERATORS: Final[dict[type[ast.operator], str]] = {

@@ -11,7 +11,16 @@ import gc
 import io
 from collections import ChainMap, UserDict, UserList, defaultdict, deque
 from collections.abc import Callable, Iterable
-from types import CellType, FunctionType, MappingProxyType, MethodType, ModuleType, SimpleNamespace
+from types import (
+    BuiltinMethodType,
+    CellType,
+    FunctionType,
+    MappingProxyType,
+    MethodType,
+    MethodWrapperType,
+    ModuleType,
+    SimpleNamespace,
+)
 from typing import Any, Final
 
 from p2pledger.primitives.applications.metering.meter import Sealed, active_meter, state_error
@@ -20,7 +29,16 @@ _UNSEALED: Final = (str, bytes, int, float, type(None), ModuleType, io.IOBase)
 """Values that cannot change, modules, which the guards know by their type, and streams such as ``sys.stderr``."""
 _HOLDERS: Final = (
     *(dict, list, tuple, set, frozenset, deque, ChainMap, UserDict, UserList, MappingProxyType, SimpleNamespace),
-    *(CellType, MethodType, staticmethod, classmethod, property, functools.partial),
+    *(
+        CellType,
+        BuiltinMethodType,
+        MethodType,
+        MethodWrapperType,
+        staticmethod,
+        classmethod,
+        property,
+        functools.partial,
+    ),
 )
 
 
@@ -33,7 +51,8 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
         waiting += [(name, value) for name, value in namespace.items() if not name.startswith("__")]
     while waiting:
         name, value = waiting.popleft()
-        if isinstance(value, _UNSEALED) or id(value) in sealed:
+        is_own = type(value).__module__ in namespaces  # A member of a StrEnum is a str, but has attributes.
+        if (isinstance(value, _UNSEALED) and not is_own) or id(value) in sealed:
             continue
         sealed[id(value)] = name, value
         if isinstance(value, type):
@@ -45,7 +64,7 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
                 waiting += [(f"a default or a variable of {value.__name__}", each) for each in parts]
         elif type(value) is functools.cached_property:
             value.__class__ = _UnsealedCachedProperty
-        elif isinstance(value, _HOLDERS) or type(value).__module__ in namespaces:
+        elif isinstance(value, _HOLDERS) or is_own:
             if isinstance(value, defaultdict) and (factory := value.default_factory):
                 if getattr(factory, "func", None) is not _create_default:  # Two classes may share their modules.
                     value.default_factory = functools.partial(_create_default, name, factory)

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
+from itertools import pairwise
+from operator import itemgetter
 from typing import Any, Final
 
 from p2pledger.primitives.applications.metering.meter import active_meter
@@ -24,9 +26,12 @@ def _iterate_sorted(items: Any) -> Iterator[Any]:
     if set(map(type, unordered)) in _NATURALLY_ORDERED:
         return iter(sorted(unordered))
     try:
-        return iter(sorted(unordered, key=_sort_key))
+        ranked = sorted(zip(map(_sort_key, unordered), unordered, strict=True), key=itemgetter(0))
+        if all(first[0] < second[0] for first, second in pairwise(ranked)):  # Ties would stay in the order of hashes.
+            return iter([item for _, item in ranked])
     except TypeError:  # Its text names the first pair that was compared, which differs between processes.
-        raise TypeError("the items of this set have no order: give them __lt__, or use a dict or a list") from None
+        pass
+    raise TypeError("the items of this set have no order: give them a __lt__ without ties, or use a dict or a list")
 
 
 def _sort_key(item: Any) -> tuple[Any, ...]:
@@ -64,7 +69,7 @@ class SortedSet(set[Any]):
         if meter := active_meter():
             meter.require_unsealed(self)
             meter.spend(copying_steps(self))
-        for item in self:
+        for item in _iterate_sorted(self):  # The guard of calls also passes sets of other classes.
             self.remove(item)
             return item
         raise KeyError("pop from an empty set")

@@ -53,7 +53,49 @@ class Child(Ranked):
         return self.__hidden
 
 
+class Bid:
+    def __init__(self, price):
+        self.price = price
+
+    def __lt__(self, other):
+        return self.price < other.price
+
+
+class Tags(set):
+    pass
+
+
+class Shelf:
+    def __iter__(self):
+        return iter("abc")
+
+    def __len__(self):
+        return 3
+
+    def __bool__(self):
+        return False
+
+
+class Tier(enum.StrEnum):
+    GOLD = "gold"
+
+    @functools.cached_property
+    def fees(self):
+        return [each * 3 for each in range(50)]
+
+
+@dataclasses.dataclass
+class Stamped:
+    at: object = dataclasses.field(default_factory=datetime.datetime.now)
+
+
+@dataclasses.dataclass
+class Numbered:
+    number: int = dataclasses.field(default_factory=itertools.count().__next__)
+
+
 SHARED = Basket()
+next_number, throw = itertools.count().__next__, random.Random(2).random
 
 
 def remember(item, seen=[]):
@@ -132,6 +174,13 @@ ORDINARY = [
     "try:\n    return 'x'.ljust('wide')\nexcept TypeError:\n    return 'refused'",
     "def pairs():\n    yield from zip('ab', range(2))\nreturn [list(each) for each in pairs()]",
     "@contextlib.contextmanager\ndef marked(log):\n    try:\n        yield\n    finally:\n        log.append(2)\nlog = []\nwith marked(log):\n    log.append(1)\nreturn log",
+    "return Tier.GOLD.fees[7]",
+    "return [list(Shelf()), tuple(Shelf()), sorted(Shelf()), [*Shelf()], ''.join(Shelf())]",
+    "shelf = Shelf()\nchosen = shelf and 1 or 2\nreturn [chosen, bool((shelf and 1) and 2)]",
+    "return [time.strftime('%F', time.gmtime(n)), str(datetime.datetime.fromtimestamp(n, tz=datetime.UTC).timestamp())]",
+    "return str(datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC).astimezone(datetime.timezone.max))",
+    "return [collections.defaultdict(int)[1], collections.defaultdict(Decimal)[1] == 0, Basket().count]",
+    "return list(itertools.chain.from_iterable(range(each) for each in range(4)))",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
 ]
 """Each gives the same result with and without metering."""
@@ -145,6 +194,7 @@ ORDERED = {
     f"return list(itertools.chain.from_iterable(map(set, [{WORDS}])))": SORTED_WORDS,
     f"sets = collections.defaultdict(set)\nsets[1].update({WORDS})\nreturn json.loads(json.dumps(sets, default=list))['1']": SORTED_WORDS,
     f"basket = Basket()\nbasket.tags |= set({WORDS})\nreturn [basket.tags.pop() for _ in range(8)]": SORTED_WORDS,
+    f"tags = Tags({WORDS})\nreturn [tags.pop() for _ in range(8)]": SORTED_WORDS,
     "return str([ROLES])": "[{'bank', 'broker', 'issuer', 'venue'}]",
     "return [each.name for each in set(Colour)]": ["BLUE", "GREEN", "RED"],
     "return [each.name for each in {Point(2, 'a'), Point(1, 'c'), Point(1, 'b')}]": ["b", "c", "a"],
@@ -194,6 +244,7 @@ ENDLESS = [
     "sum(itertools.count())",
     "max(itertools.permutations(range(20)))",
     "list(iter(int, 1))",
+    "max(itertools.chain.from_iterable(range(each) for each in [n // 10**7]))",
     "items = list(range(9_000))\nfor _ in range(9_000): sorted(items)",
     "items = list(range(9_000))\nfor _ in range(9_000): -1 in items",
     "re.match('(a+)+$', 'a' * 60 + '!')",
@@ -220,6 +271,10 @@ STATEFUL = [
     "next(COUNTER)",
     "for _ in COUNTER: break",
     "DICE.random()",
+    "next_number()",
+    "throw()",
+    "Numbered()",
+    "Tier.GOLD.count = 1",
     "add_to_total()",
     "globals()['total'] = 1",
     "count_calls()",
@@ -245,6 +300,15 @@ UNREPEATABLE = [
     "hash('seat')",
     "time.sleep(60)",
     "eval('1')",
+    "Stamped()",
+    "collections.defaultdict(uuid.uuid4)[1]",
+    "time.strftime('%F')",
+    "time.gmtime()",
+    "time.localtime(n)",
+    "datetime.datetime.fromtimestamp(n)",
+    "datetime.date.fromtimestamp(n)",
+    "datetime.datetime(2030, 1, 1).timestamp()",
+    "datetime.datetime.fromtimestamp(n, datetime.UTC).astimezone()",
 ]
 
 

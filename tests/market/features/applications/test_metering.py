@@ -6,13 +6,14 @@ import time
 import pytest
 
 import p2pledger
+from p2pledger.market.serving.environment import find_obstacle
 from p2pledger.primitives.applications import interruption
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import Sandbox
 from tests.market.features.applications import snippets
 from tests.market.features.applications.files import write
-from tests.market.features.applications.transcript import call, count_steps, create_sandbox
+from tests.market.features.applications.transcript import HEAD, call, count_steps, create_sandbox
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +53,47 @@ def test_state_outside_the_store_cannot_change(metered, body):
 def test_clocks_and_random_numbers_are_refused(metered, body):
     with pytest.raises(p2pledger.Refused, match="RuntimeError"):
         call(metered, body)
+
+
+def test_a_set_with_items_of_equal_rank_has_no_order(tmp_path):
+    (path := tmp_path / "a.py").write_text(HEAD + snippets.application_of(["list({Bid(1), Bid(2), Bid(n)})"]))
+    sandbox = Sandbox(["alice"], application=f"{path}:App", check_determinism=False)
+    sandbox.call("run_0", by="alice", n=3)
+    with pytest.raises(p2pledger.Refused, match="have no order"):
+        sandbox.call("run_0", by="alice", n=2)
+
+
+UNMETERABLE = """
+import datetime, random, time
+VALUE = %s
+
+class App(Application):
+    @transaction
+    def ping(self, ctx: Context) -> int:
+        return 1
+"""
+
+
+@pytest.mark.parametrize(
+    ("value", "why"),
+    [
+        ("tuple({int, str})", "have no order"),
+        ("time.time()", "ctx.time_ms"),
+        ("lambda now=datetime.datetime.now(): now", "ctx.time_ms"),
+        ("random.random()", "random numbers"),
+        ("datetime.datetime(2030, 1, 1).timestamp()", "time zone"),
+    ],
+)
+def test_a_module_that_cannot_be_metered_runs_only_as_a_version_of_rules_9(tmp_path, looping, value, why):
+    application = write(tmp_path / "b.py", UNMETERABLE % value)
+    sandbox = Sandbox(["alice"], application=application, rules=9, overrides={"epoch_blocks": 10})
+    enact(sandbox, ActivateRules(10))
+    assert sandbox.call("ping", by="alice").value == 1
+    assert find_obstacle(sandbox.state, sandbox.genesis, is_certified=False) is None
+    with pytest.raises(p2pledger.InvalidInput, match=why):
+        Sandbox(["alice"], application=application)
+    with pytest.raises(p2pledger.InvalidInput, match=why):
+        Sandbox(["alice"], application=looping).upgrade_application(application)
 
 
 def test_long_chains_of_branches_and_operators_are_loaded(tmp_path):

@@ -9,9 +9,11 @@ from p2pledger import P2PLedgerError, Refused
 from p2pledger.engine.directory.applications import allow_applications, read_application
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.applications import python_history, upgrade_phase
+from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.features.applications import upgrades
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.features.applications.rows import StoreRow
+from p2pledger.market.features.corporate_actions.event_order import put_closure
 from p2pledger.market.features.governance.rows import proposal_numbered
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
@@ -19,6 +21,7 @@ from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.changes import SetParameter, SetPython, UpgradeApplication
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.names import asset_id
 from p2pledger.validation import Sandbox
 from tests.market.features.applications.files import write
 
@@ -36,6 +39,18 @@ class App(Application):
     @scheduled
     def ring(self, ctx: Context, label: str) -> None:
         ctx.emit("rang", label=label, last=ctx.store["meter", 29])
+
+    @transaction
+    def plan_audit(self, ctx: Context, asset: str, in_ms: int) -> int:
+        return ctx.wake_at(ctx.time_ms + in_ms, "audit", asset=asset)
+
+    @transaction
+    def cancel(self, ctx: Context, number: int) -> bool:
+        return ctx.cancel_wake_up(number)
+
+    @scheduled
+    def audit(self, ctx: Context, asset: str) -> None:
+        ctx.emit("audited", units=ctx.balance(asset))
 
     @query
     def readings(self, ctx: Context) -> list:
@@ -122,6 +137,32 @@ def test_wake_ups_wait_for_the_end_of_a_migration_and_keep_their_order(meters, t
     ending, *rings = meters.application_events()
     assert ending.name.startswith("upgrade")
     assert [each.fields for each in rings] == [{"label": label, "last": last} for label in ("first", "second", "third")]
+
+
+def set_closure(sandbox, closure):
+    with sandbox.state.branch() as branch:
+        put_closure(books := Books(branch), asset_id(CASH), closure)
+        books.post(branch)
+        sandbox._replace_state(branch.commit())
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_held_wake_up_waits_alone_for_a_closed_register(meters, tmp_path, is_cancelled):
+    step_ms = meters.genesis.parameters.block_interval_ms
+    number = meters.call("plan_audit", by="alice", asset=CASH, in_ms=8 * step_ms).value
+    meters.call("plan", by="alice", label="later", in_ms=8 * step_ms)
+    set_closure(meters, Closure(bytes(32), meters.time_ms))
+    begin_upgrade(meters, tmp_path)
+    for _ in range(30):
+        meters.execute(meters.build())
+    assert [each.name for each in meters.application_events()] == ["upgraded", "rang"]
+    assert run_to_end(meters) == ["upgraded"]
+    if is_cancelled:
+        assert meters.call("cancel", by="alice", number=number).value is True
+    set_closure(meters, None)
+    meters.advance("1s")
+    assert [each.name for each in meters.application_events()][2:] == ([] if is_cancelled else ["audited"])
+    assert meters.application_wake_ups() == []
 
 
 @pytest.mark.parametrize(
