@@ -57,6 +57,11 @@ class UpgradeRow(PartRow):
     held: int = 0
     reason: str = ""
 
+    @property
+    def public_reason(self) -> str:
+        """The reason without the detail of a ``Reject``, which may quote the store."""
+        return self.reason.partition(": ")[0]
+
 
 @dataclass(frozen=True, slots=True)
 class PythonRow(PartRow):

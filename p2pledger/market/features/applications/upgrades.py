@@ -163,7 +163,7 @@ def _fail(books: Books, block: BlockContext, row: UpgradeRow) -> None:
     books.put(ApplicationRow, APPLICATION_KEY, replace(old, next_name="", next_digest=b""))
     add_event(books, block, "upgrade_failed", encode_value({"hash": row.digest.hex(), "reason": row.reason}))
     if proposal := proposal_numbered(books, row.proposal):
-        why = f"its migration has failed: {row.reason}"
+        why = f"its migration has failed: {row.public_reason}"
         line = replace(proposal.line, status=ProposalStatus.FAILED, why=why, enacted_height=0, effective_height=0)
         put_proposal(books, replace(proposal, line=line))
     _end_migration(books, block, row)

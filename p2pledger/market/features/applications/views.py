@@ -84,7 +84,8 @@ def application_status(read: Reading, fields: Fields) -> ApplicationStatus:
     row = read.books.row(UpgradeRow, UPGRADE_KEY) or unrecorded
     modules = tuple(Package.decode(code.source).files) if is_package(code.source) else ()
     pythons = python_history(read.books, entry.python)
-    return ApplicationStatus(row.phase, row.digest, row.rounds, row.reason, pythons, modules, code.requirements)
+    reason = row.reason if read.scope.reads_all else row.public_reason
+    return ApplicationStatus(row.phase, row.digest, row.rounds, reason, pythons, modules, code.requirements)
 
 
 def application_query(read: Reading, fields: Fields) -> QueryValue:

@@ -39,7 +39,7 @@ _SELF_METERED: Final = ("p2pledger.", "p2pledger_")
 """The beginnings of the names of the ledger's modules, and of an application's."""
 _PYTHON_FUNCTIONS: Final = (FunctionType, MethodType)
 _FREE: Final = _names(
-    builtins="bool breakpoint callable dir getattr globals hasattr id isinstance issubclass len locals range slice "
+    builtins="bool breakpoint callable dir getattr globals hasattr isinstance issubclass len locals range slice "
     "super type vars",
     bisect="bisect_left bisect_right",
     collections="namedtuple",
@@ -61,6 +61,13 @@ _CHANGING: Final = _names(
     operator="delitem iadd iconcat ior setitem",
 )
 """These change their first argument, and read little of it."""
+_SELECTING: Final = _names(builtins="max min next", heapq="heappop heappushpop heapreplace", operator="getitem") | {
+    "choice",
+    "get",
+    "pop",
+    "setdefault",
+}
+"""These return an existing item. A sorted copy of a set would lose the changes that are then made to it."""
 _UNBOUNDED: Final = _names(
     itertools="combinations combinations_with_replacement count cycle permutations product repeat"
 ) | {"from_iterable"}
@@ -122,7 +129,8 @@ def guard_call(function: Any) -> Any:
     if type(function) in _PYTHON_FUNCTIONS and f"{function.__module__}"[:10] in _SELF_METERED:
         return function  # This most frequent case calls no C, which is slow while a method runs in Python 3.11.
     if _counts_itself(function):
-        return function
+        is_container = isinstance(function, type) and issubclass(function, _CONTAINERS)
+        return functools.partial(_construct, function) if is_container else function
     receiver, name = _identify(function)
     meter = active_meter()
     if name == "builtins.breakpoint" and WATCHDOGS:
@@ -172,7 +180,7 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     if isinstance(function, MethodDescriptorType | WrapperDescriptorType) and given and given[0] is not None:
         return guard_call(function.__get__(given[0]))(*given[1:], **options)  # Such as str.ljust(text, 9).
     arguments = list(given)
-    if name not in _CHANGING:
+    if not _takes_single_items(name, arguments):
         arguments = list(map(with_order, arguments))
     if name == "pop" and isinstance(receiver, set):
         return SortedSet.pop(receiver)  # type: ignore[arg-type]
@@ -189,7 +197,20 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     result = function(*arguments, **options)
     if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):
         return map(_charge_item, result)
-    return with_order(result)
+    return result if name in _SELECTING else with_order(result)
+
+
+def _takes_single_items(name: str, arguments: list[Any]) -> bool:
+    """Return whether a function keeps or returns the sets among its arguments, and goes through none."""
+    return name in _CHANGING or name == "insert" or (name in _SELECTING and len(arguments) > 1)
+
+
+def _construct(kind: Any, /, *arguments: Any, **options: Any) -> Any:
+    """Create an application's own kind of list, dict or set, whose constructor may be the built-in one."""
+    if (meter := active_meter()) and not isinstance(kind.__init__, FunctionType):
+        meter.spend(CALL_STEPS + sum(map(_iterating_steps, arguments)))
+        return kind(*map(with_order, arguments), **options)
+    return kind(*arguments, **options)
 
 
 def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -> None:
@@ -238,6 +259,8 @@ def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any
         raise RuntimeError(f"{name.partition('.')[2]}() {why}")
     if name == "builtins.hash" and not meter.is_comparing:
         raise RuntimeError("hash() differs between validators: use hashlib")
+    if name == "builtins.id" and not meter.is_comparing:
+        raise RuntimeError("id() differs between validators: count in ctx.store, or compare with 'is'")
     if name in _CHANGING_METHODS or (id(receiver) in meter.sealed and isinstance(receiver, Iterator | Random)):
         meter.require_unsealed(receiver)
     if arguments and (name in _CHANGING or name == "shuffle"):

@@ -10,7 +10,7 @@ from typing import Any, Final
 from p2pledger.primitives.applications.metering import prices
 from p2pledger.primitives.applications.metering.calls import guard_call, require_writable, uncounted
 from p2pledger.primitives.applications.metering.meter import active_meter, state_error
-from p2pledger.primitives.applications.metering.sets import with_order
+from p2pledger.primitives.applications.metering.sets import public_type, with_order
 from p2pledger.primitives.applications.metering.sizes import KEY_VIEWS, SETS, copying_steps, reading_steps
 
 _SMALL: Final = 2**255
@@ -134,6 +134,7 @@ _GUARDS: Final[Mapping[str, Callable[..., Any]]] = {
     "iterate": _iterate,
     "nonlocal": _assign_nonlocal,
     "order": with_order,
+    "public_type": public_type,
     "read": _read,
     "spend": _spend,
     "uncounted": uncounted,

@@ -8,6 +8,7 @@
     a[i:j], *a                   copy(a[i:j]), *copy(a)
     for x in a                   for x in iterate(a)
     {a, b}                       order({a, b})
+    type(a)                      public_type(type(a))
     a.x = b, a[i] = b            writable(a).x = b, writable(a)[i] = b
 
 A long branch pays when it is taken. A short one is counted with the code around it, which saves a guard. Annotations
@@ -204,6 +205,9 @@ class _Rewriter(ast.NodeTransformer):
     def visit_Call(self, node: ast.Call) -> ast.AST:
         self.generic_visit(node)
         self._steps += _CALL_STEPS
+        if isinstance(node.func, ast.Name) and node.func.id == "type" and len(node.args) == 1:
+            node.func = _guard("call", node.func, at=node.func)
+            return _guard("public_type", node, at=node)
         if not (isinstance(node.func, ast.Attribute) and self._is_context_or_store(node.func.value)):
             node.func = _guard("call", node.func, at=node.func)
         return node

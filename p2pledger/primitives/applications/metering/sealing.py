@@ -29,16 +29,8 @@ _UNSEALED: Final = (str, bytes, int, float, type(None), ModuleType, io.IOBase)
 """Values that cannot change, modules, which the guards know by their type, and streams such as ``sys.stderr``."""
 _HOLDERS: Final = (
     *(dict, list, tuple, set, frozenset, deque, ChainMap, UserDict, UserList, MappingProxyType, SimpleNamespace),
-    *(
-        CellType,
-        BuiltinMethodType,
-        MethodType,
-        MethodWrapperType,
-        staticmethod,
-        classmethod,
-        property,
-        functools.partial,
-    ),
+    *(BuiltinMethodType, MethodType, MethodWrapperType),
+    *(CellType, staticmethod, classmethod, property, functools.partial),
 )
 
 
@@ -57,6 +49,7 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
         sealed[id(value)] = name, value
         if isinstance(value, type):
             if value.__module__ in namespaces:
+                _hide_addresses(value)
                 waiting += [(f"{value.__name__}.{key}", each) for key, each in vars(value).items()]
         elif isinstance(value, FunctionType):
             if value.__module__ in namespaces:
@@ -70,6 +63,17 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
                     value.default_factory = functools.partial(_create_default, name, factory)
             waiting += [(name, each) for each in (getattr(value, "__dict__", None), *gc.get_referents(value))]
     return sealed
+
+
+def _hide_addresses(kind: Any) -> None:
+    """Remove the address from the default ``repr`` of a class's instances, since it differs between processes."""
+
+    def describe(self: object) -> str:
+        text: str = super(kind, self).__repr__()  # In a subclass, a later base may have a ``repr`` of its own.
+        return text.replace(f" at {id(self):#x}>", ">")
+
+    if kind.__repr__ is object.__repr__:
+        kind.__repr__ = describe
 
 
 def _create_default(name: str, factory: Callable[[], object]) -> object:

@@ -86,6 +86,11 @@ class SortedFrozenSet(frozenset[Any]):
 SortedSet.__name__, SortedFrozenSet.__name__ = "set", "frozenset"  # For the messages of errors.
 
 
+def public_type(kind: Any) -> Any:
+    """Return the built-in class in place of a sorted one, so that ``type(value) is set`` holds."""
+    return set if kind is SortedSet else frozenset if kind is SortedFrozenSet else kind
+
+
 def with_order(value: Any) -> Any:
     """Return a sorted copy of a set that is not sorted yet, and any other value itself."""
     if not isinstance(value, SETS) or type(value).__iter__ not in (set.__iter__, frozenset.__iter__):

@@ -65,6 +65,10 @@ class Tags(set):
     pass
 
 
+class Seats(list):
+    pass
+
+
 class Shelf:
     def __iter__(self):
         return iter("abc")
@@ -181,6 +185,8 @@ ORDINARY = [
     "return str(datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC).astimezone(datetime.timezone.max))",
     "return [collections.defaultdict(int)[1], collections.defaultdict(Decimal)[1] == 0, Basket().count]",
     "return list(itertools.chain.from_iterable(range(each) for each in range(4)))",
+    "return [type({1}) is set, type(frozenset()) in (list, frozenset), list(type({1})('a')), type(n) is int]",
+    "teams = [Tags()]\nnext(iter(teams)).add(1)\nmin(teams, key=len).add(2)\nmax(*teams, Tags(), key=len).add(3)\nteams.insert(0, teams[0])\nreturn [len(teams[1]), teams[0] is teams[1], type(teams[0]) is Tags, type(Seats('ab')) is Seats]",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
 ]
 """Each gives the same result with and without metering."""
@@ -195,6 +201,8 @@ ORDERED = {
     f"sets = collections.defaultdict(set)\nsets[1].update({WORDS})\nreturn json.loads(json.dumps(sets, default=list))['1']": SORTED_WORDS,
     f"basket = Basket()\nbasket.tags |= set({WORDS})\nreturn [basket.tags.pop() for _ in range(8)]": SORTED_WORDS,
     f"tags = Tags({WORDS})\nreturn [tags.pop() for _ in range(8)]": SORTED_WORDS,
+    f"return list(Seats(max([Tags({WORDS})])))": SORTED_WORDS,
+    "return re.sub(r'<\\w+\\.', '<', f'{Bid(1)} {[Child(1)]}')": "<Bid object> [<Child object>]",
     "return str([ROLES])": "[{'bank', 'broker', 'issuer', 'venue'}]",
     "return [each.name for each in set(Colour)]": ["BLUE", "GREEN", "RED"],
     "return [each.name for each in {Point(2, 'a'), Point(1, 'c'), Point(1, 'b')}]": ["b", "c", "a"],
@@ -244,6 +252,7 @@ ENDLESS = [
     "sum(itertools.count())",
     "max(itertools.permutations(range(20)))",
     "list(iter(int, 1))",
+    "Seats(range(n // 10**7))",
     "max(itertools.chain.from_iterable(range(each) for each in [n // 10**7]))",
     "items = list(range(9_000))\nfor _ in range(9_000): sorted(items)",
     "items = list(range(9_000))\nfor _ in range(9_000): -1 in items",
@@ -300,6 +309,7 @@ UNREPEATABLE = [
     "hash('seat')",
     "time.sleep(60)",
     "eval('1')",
+    "id(Basket())",
     "Stamped()",
     "collections.defaultdict(uuid.uuid4)[1]",
     "time.strftime('%F')",

@@ -16,6 +16,8 @@ from p2pledger.market.features.applications.rows import StoreRow
 from p2pledger.market.features.corporate_actions.event_order import put_closure
 from p2pledger.market.features.governance.rows import proposal_numbered
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview.views import response_of
+from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
 from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -187,6 +189,19 @@ def test_a_failed_migration_is_undone_and_fails_its_proposal(meters, tmp_path, m
     line = proposal_numbered(Books(meters.state), 1).line
     assert (line.status, line.why, line.enacted_height) == ("failed", f"its migration has failed: {reason}", 0)
     assert [event.name for event in meters.application_events()] == ["upgrade_failed"]
+
+
+def test_a_closed_network_shows_the_detail_of_a_failed_migration_only_to_readers_of_everything(tmp_path):
+    application = write(tmp_path / "a.py", METERS)
+    closed = Sandbox(
+        ["alice"], {CASH: 1}, application=application, overrides={"starts_closed": 1}, check_determinism=False
+    )
+    begin_upgrade(closed, tmp_path, "raise Reject('in_arrears', 'bob owes 70')")
+    run_to_end(closed)
+    read = Reading(closed.state, closed._place, closed.keypair("alice").public_key)
+    assert response_of(read, "application_status", ()).reason == "in_arrears"
+    assert proposal_numbered(Books(closed.state), 1).line.why == "its migration has failed: in_arrears"
+    assert closed._view("application_status").reason == "in_arrears: bob owes 70"
 
 
 def test_an_upgrade_takes_no_other_change_and_waits_for_the_last_one(meters, tmp_path):
