@@ -212,4 +212,6 @@ def test_no_network_is_founded_on_retired_rules(tmp_path, p2pledger):
         Sandbox(["a"], rules=8)
     done = p2pledger("cluster", "up", "--detach", "--rules", 8, "--json", "-d", tmp_path / "b")
     assert (done.code, done.values["code"]) == (2, "old_rules")
+    assert p2pledger("cluster", "up", "--rules", 8, "--json", "-d", tmp_path / "c").values["code"] == "old_rules"
     assert not list(tmp_path.glob("*/genesis.bin"))
+    assert not list(tmp_path.glob("[bc]"))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -23,6 +25,7 @@ from p2pledger.cli.options import (
 )
 from p2pledger.cli.output import command, echo, emit, list_command, print_rows, wants_csv
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
     from p2pledger.client.access.directory import ClusterState, NodeState
@@ -129,7 +132,6 @@ def up(
     from p2pledger.client.access.directory import is_cluster
     from p2pledger.cluster.times import start_ms
     from p2pledger.primitives.chain.parameters import unused_parameter_warnings
-    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.web.launcher import is_installed, require_installed
 
     _, new_engine = resolve_profile_and_engine(profile, engine)
@@ -177,10 +179,11 @@ def up(
 
         refuse_plain_cluster(directory)
     market = plan.market  # what is wrong with it is told before anything is made
-    if detach:
-        _detach(directory, plan, as_json)
-    else:
-        _foreground(directory, plan, market, ready_fd, as_json)
+    with _removed_if_refused(directory):
+        if detach:
+            _detach(directory, plan, as_json)
+        else:
+            _foreground(directory, plan, market, ready_fd, as_json)
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +227,23 @@ class _Plan:
 
         found = read_scenario(find_scenario(self.scenario), operation_fields())
         return requested | {"brokers": found.brokers, "members": [*found.members, *self.members]}
+
+
+@contextmanager
+def _removed_if_refused(directory: Path) -> Iterator[None]:
+    """Remove a directory that this block creates, if its input is refused before a cluster is made there."""
+    import shutil
+
+    is_new = not directory.exists()
+    try:
+        yield
+    except P2PLedgerError as error:
+        # A detached cluster's error has lost its class. A directory in use belongs to another start.
+        if is_new and error.exit_code == InvalidInput.exit_code and error.code != "directory_in_use":
+            with suppress(OSError):
+                if {path.name for path in directory.iterdir()} <= {"lock", "supervisor.log"}:
+                    shutil.rmtree(directory)
+        raise
 
 
 def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: int, as_json: bool) -> None:
@@ -481,7 +501,6 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     from p2pledger.client.access.directory import ClusterState, require_not_institution
     from p2pledger.client.access.remote import fetch_node_heights
     from p2pledger.cluster.node_health import states_of
-    from p2pledger.primitives.errors import InvalidInput
 
     load_genesis(directory)
     require_not_institution(directory)
@@ -596,7 +615,6 @@ def down(
     from p2pledger.client.access.control import request
     from p2pledger.client.access.directory import ClusterState, require_not_institution
     from p2pledger.cluster.purging import purge_cluster, require_cluster_layout
-    from p2pledger.primitives.errors import P2PLedgerError
 
     load_genesis(directory)
     require_not_institution(directory)
