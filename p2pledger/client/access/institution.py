@@ -144,6 +144,10 @@ class Institution:
                     "A 'node init' or 'node restore' has not finished here. If it was interrupted, repeat it, or move "
                     "your own files to a new directory"
                 )
+            elif (folder := directory.absolute()).parent.name == "nodes" and is_cluster(owner := folder.parents[1]):
+                hint = f"This is a node's folder. See its cluster with: p2pledger cluster ps --directory {owner}"
+                if is_institution(owner):
+                    hint = f"This is a node's folder. Name its institution with --directory {owner}"
             elif is_cluster(directory):
                 hint = f"This is a local cluster. See its nodes with: p2pledger cluster ps --directory {directory}"
             raise BadConfiguration(

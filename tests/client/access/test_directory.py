@@ -15,6 +15,7 @@ from p2pledger.client.access.directory import (
     require_no_foreign_files,
     usage_of,
 )
+from p2pledger.client.access.institution import Institution
 from p2pledger.primitives.errors import BadConfiguration
 
 
@@ -97,3 +98,14 @@ def test_a_directory_of_somebody_else_is_refused(tmp_path: Path) -> None:
     (tmp_path / "genesis.bin").touch()
     require_no_foreign_files(tmp_path)
     assert is_cluster(tmp_path)
+
+
+@pytest.mark.parametrize("files", [["genesis.bin"], ["genesis.bin", "card.toml"]])
+def test_the_hint_for_a_nodes_folder_names_its_owner(tmp_path: Path, files: list[str]) -> None:
+    (folder := tmp_path / "nodes" / "A").mkdir(parents=True)
+    for path in (folder / "genesis.bin", *(tmp_path / name for name in files)):
+        path.touch()
+    with pytest.raises(BadConfiguration) as refusal:
+        Institution.load(folder)
+    assert refusal.value.hint.endswith(f"--directory {tmp_path}")
+    assert ("cluster ps" in refusal.value.hint) == ("card.toml" not in files)
