@@ -9,6 +9,8 @@ Each member takes the same step, and may repeat it. The way depends on the rules
 
 Versions 1 and 3 have no proposals, so the signatures cannot meet on the ledger. A member leaves its own in its node's
 rules file, and asks the other validators for theirs. All sign the same terms, since those follow from the state.
+Under version 1 a quorum of nodes must hold the complete file. An interrupted command leaves only its own signature
+there, so the other members wait until it is repeated.
 
 If one directory holds the node keys of a quorum, they activate the last version directly, which saves the epochs in
 between. ``voted_powers`` forbids that.
@@ -80,11 +82,12 @@ class Upgrade:
     async def vote(self) -> str:
         """Support the upgrade. Return what it still waits for, or "" if the version is activated."""
         standing = await self.standing()
-        if standing.newest >= self._target:
-            return ""
-        if Propose.exists_in(standing.in_force) and not await self._may_activate_alone(standing):
-            return await self._vote_on_proposal(standing)
-        await self._sign_activation(standing)
+        if standing.newest < self._target:
+            if Propose.exists_in(standing.in_force) and not await self._may_activate_alone(standing):
+                return await self._vote_on_proposal(standing)
+            await self._sign_activation(standing)
+        if self._remote.institution is not None:
+            await self._wait_for_complete_files()
         return ""
 
     async def wait_until_in_force(self, stall_s: float = inf) -> None:
@@ -156,9 +159,8 @@ class Upgrade:
             proposal = await self._with_peers_approvals(own, standing)
             signed = {key for key, _ in proposal.approvals}
             if not standing.is_quorum(signed):
-                missing = ", ".join(seat.name for seat in standing.validators.members if seat.key not in signed)
-                if reported != (reported := missing):
-                    self._report(f"waiting for a quorum to run this command; still to sign: {missing}")
+                if reported != (reported := _names_except(signed, standing)):
+                    self._report(f"waiting for a quorum to run this command; still to sign: {reported}")
                 await trio.sleep(_POLL_S)
             elif is_by_file:
                 lay_out(proposal, self._remote.directory)
@@ -171,26 +173,51 @@ class Upgrade:
                     return
             standing = await self.standing()
 
+    async def _wait_for_complete_files(self) -> None:
+        """Under version 1, wait until a quorum of nodes has a rules file that a quorum has signed."""
+        reported = ""
+        # Without the directory, since the own file promises a version that the others may refuse.
+        while not Gate.ACTIVATION_BY_OPERATION.applies((standing := await read_standing(self._client)).in_force):
+            ready = {keypair.public_key for keypair in self._seated_keys(standing).values()}
+            files = await self._fetch_peers_files(standing)
+            ready |= {key for key, (_, signers) in files.items() if standing.is_quorum(signers)}
+            if standing.is_quorum(ready):
+                return
+            if reported != (reported := _names_except(ready, standing)):
+                self._report(f"waiting for a quorum to finish this command; still to run or repeat it: {reported}")
+            await trio.sleep(_POLL_S)
+
     async def _with_peers_approvals(self, own: RulesProposal, standing: RulesStanding) -> RulesProposal:
         """Add the valid approvals in the rules files of the other validators."""
-        if (institution := self._remote.institution) is None:
-            return own
-        [(name, keypair)] = self._node_keys.items()
-        genesis = self._client.genesis
         approvals, message = dict(own.approvals), rules_message(own.network_id, own.version, own.epoch)
+        for key, (signature, _) in (await self._fetch_peers_files(standing)).items():
+            if len(signature) == 64 and verify(key, signature, message):
+                approvals[key] = signature
+        return replace(own, approvals=tuple(sorted(approvals.items())))
+
+    async def _fetch_peers_files(self, standing: RulesStanding) -> dict[bytes, tuple[bytes, set[bytes]]]:
+        """Return (its own signature, all signers) of the rules file of each other validator that answers, by key."""
+        if (institution := self._remote.institution) is None:
+            return {}
+        [(name, keypair)] = self._node_keys.items()
+        genesis, files = self._client.genesis, {}
 
         async def collect(at: Endpoint, key: bytes) -> None:
             with trio.move_on_after(_PEER_TIMEOUT_S), suppress(P2PLedgerError):
                 async with Queries.connect(at.host, at.port, genesis, keypair, name=name, node_key=key) as peer:
                     match await peer.query(RULES_FILE_QUERY):
-                        case (bytes(signature),) if len(signature) == 64 and verify(key, signature, message):
-                            approvals[key] = signature
+                        case (bytes(signature), [*signers]):
+                            files[key] = signature, {each for each in signers if isinstance(each, bytes)}
 
         async with trio.open_nursery() as nursery:
             for _, endpoint in other_endpoints(institution):
                 if endpoint.node_key and standing.validators.signer_index(endpoint.node_key) is not None:
                     nursery.start_soon(collect, endpoint, endpoint.node_key)
-        return replace(own, approvals=tuple(sorted(approvals.items())))
+        return files
+
+
+def _names_except(keys: set[bytes], standing: RulesStanding) -> str:
+    return ", ".join(sorted(seat.name for seat in standing.validators.members if seat.key not in keys))
 
 
 async def leave_retired_rules(directory: Path) -> None:

@@ -28,7 +28,7 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 
 RULES_FILE: Final = "rules.json"
 RULES_FILE_QUERY: Final = "rules_file"
-"""The query for a node's own signature in its file, by which validators collect each other's."""
+"""The query for a node's own signature in its file and for the keys of all signers, which validators collect."""
 _SCHEMA: Final = "p2pledger.rules.proposal/1"
 _POLL_INTERVAL_S: Final = 2.0
 

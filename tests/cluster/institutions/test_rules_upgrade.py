@@ -2,8 +2,10 @@
 
 import json
 import os
+import signal
 import subprocess
 import sys
+from contextlib import ExitStack
 
 import pytest
 
@@ -29,6 +31,16 @@ def write_founding(market, rules):
     market.founding.write_text(FoundingFile.make(head, parameters, drafted.members).annotated_text)
 
 
+def start_network(market, rules):
+    write_founding(market, rules)
+    with retired_rules_allowed():
+        signatures = [market.sign(name) for name in NAMES]
+    ok("network", "genesis", "assemble", market.founding, *signatures, "--out", market.network)
+    for name in NAMES:
+        market.at(name, "node", "join", market.network)
+    market.start(*NAMES)
+
+
 def test_retired_rules_are_not_signed(market: Market) -> None:
     write_founding(market, 8)
     refusal = market.tried("A", "network", "genesis", "sign", market.founding, "--accept-risk", "--json")
@@ -38,13 +50,7 @@ def test_retired_rules_are_not_signed(market: Market) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("rules", [1, pytest.param(3, marks=pytest.mark.full_size), 5])
 def test_each_member_runs_one_command(market: Market, rules: int) -> None:
-    write_founding(market, rules)
-    with retired_rules_allowed():
-        signatures = [market.sign(name) for name in NAMES]
-    ok("network", "genesis", "assemble", market.founding, *signatures, "--out", market.network)
-    for name in NAMES:
-        market.at(name, "node", "join", market.network)
-    market.start(*NAMES)
+    start_network(market, rules)
     for name in NAMES:
         notice = market.healthy(name)["rules_notice"]
         assert "business is refused" in notice
@@ -67,6 +73,36 @@ def test_each_member_runs_one_command(market: Market, rules: int) -> None:
     wait_until(lambda: not market.healthy("D")["rules_notice"])  # A quorum was enough.
     assert market.at("D", "network", "rules", "upgrade")["in_force"] == NEWEST_RULES
     assert [line["free"] for line in market.at("B", "holdings", "B")["holdings"]] == [7]
+
+
+@pytest.mark.slow
+def test_members_wait_for_those_whose_command_was_interrupted(market: Market) -> None:
+    start_network(market, 1)
+    for name in NAMES:
+        market.healthy(name)
+    with ExitStack() as stack:
+
+        def start_upgrade(name):
+            command = [sys.executable, "-m", "p2pledger", "network", "rules", "upgrade", "-d", market.home / name]
+            with (market.home / f"{name}.upgrade").open("w") as out:
+                run = stack.enter_context(subprocess.Popen(command, stdout=out, stderr=out, env=environment()))
+            stack.callback(run.kill)
+            return run
+
+        def wait_for_line(name, text):
+            wait_until(lambda: text in (market.home / f"{name}.upgrade").read_text())
+
+        for name in "BC":
+            run = start_upgrade(name)
+            wait_for_line(name, "still to sign")
+            run.send_signal(signal.SIGHUP)
+            run.wait()
+        runs = [start_upgrade(name) for name in "AD"]
+        wait_for_line("A", "still to run or repeat it: B, C\n")
+        assert [each.poll() for each in runs] == [None, None]
+        runs.append(start_upgrade("B"))
+        assert [each.wait(TIMEOUT_S) for each in runs] == [0, 0, 0]
+    wait_until(lambda: not market.healthy("C")["rules_notice"])
 
 
 @pytest.mark.slow

@@ -127,7 +127,8 @@ class OperatorServices:
 
     def _answer_rules_file(self, query: Query) -> Answer:
         activation, key = self._peer.node.rules.file_activation, self._peer.node.keypair.public_key
-        return Answer(query.request, "", (dict(activation.approvals if activation else ()).get(key, b""),))
+        approvals = dict(activation.approvals if activation else ())
+        return Answer(query.request, "", (approvals.get(key, b""), tuple(approvals)))
 
     def _answer_health(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
