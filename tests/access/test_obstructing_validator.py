@@ -117,7 +117,7 @@ async def test_a_false_height_of_one_index_does_not_hold_up_history(cluster, p2p
         paid = (await ledger.transfer(A, B, CASH, 1)).check()
         async with open_history(ledger.client, paid.height) as past:
             assert past.of.height >= paid.height
-            assert (await past.outcomes_of([bytes(32)])).lines == (None,)
+            assert (await past.outcomes_so_far([bytes(32)])).lines == (None,)
 
 
 @pytest.mark.slow

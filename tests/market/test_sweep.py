@@ -6,7 +6,6 @@ import pytest
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import parameters_by_name, parameters_in_force
-from p2pledger.engine.ledger.queries import parameters_of
 from p2pledger.market.conditions.calendars import NO_CALENDAR
 from p2pledger.market.conditions.retired import RetiredIds, horizon_day, is_retired, remember
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -32,7 +31,7 @@ def test_a_genesis_states_retention_only_if_it_is_on():
     assert len(on.parameters.values()) == len(off.parameters.values()) + 2
     for each in (off, on):
         assert Genesis.decode(each.encode()) == each
-        assert parameters_of(genesis_state(each)) == parameters_in_force(genesis_state(each)) == each.parameters
+        assert parameters_in_force(genesis_state(each)) == each.parameters
     assert "retention_days" not in parameters_by_name(Books(genesis_state(off)))
     with pytest.raises(BadConfiguration, match="needs rules version 5"):
         replace(on, rules=4).check()

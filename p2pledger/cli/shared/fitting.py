@@ -38,10 +38,6 @@ def wrap(text: str, width: int | None = None) -> str:
     return "\n".join(map(wrapper.fill, text.split("\n")))
 
 
-def listing(lines: Iterable[output.Line], *columns: output.Column[output.Line]) -> str:
-    return output.listing(lines, *columns, format_table=table)
-
-
 def table(
     titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequence[str] = (), width: int | None = None
 ) -> str:

@@ -13,19 +13,13 @@ from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import (
     Issued,
     Native,
-    ParameterRow,
     ReplayRow,
     Stake,
     Staked,
     Table,
-    ValidatorsRow,
     engine_key,
-    parameter_key,
     replay_key,
-    validators_key,
 )
-from p2pledger.primitives.chain.parameters import OPTIONAL_NAMES, Parameters
-from p2pledger.primitives.chain.validators import Validators
 
 _PAGE_ROWS: Final = 1_000
 
@@ -42,31 +36,10 @@ def rows(
         after = page[-1][0]
 
 
-def parameters_of(version: Readable) -> Parameters:
-    """Return the parameters in the state. A missing one means that the state is broken, unless it is optional."""
-    values = []
-    for number, name in enumerate(Parameters.__dataclass_fields__, 1):
-        row = version.get(Table.PARAMETERS, parameter_key(number))
-        assert row is not None or name in OPTIONAL_NAMES, f"the state is broken: parameter {number} is missing"
-        values.append(0 if row is None else ParameterRow.decode(row).value)
-    return Parameters(*values)
-
-
-def validators_of(version: Readable, epoch: int) -> Validators | None:
-    row = version.get(Table.VALIDATORS, validators_key(epoch))
-    return None if row is None else ValidatorsRow.decode(row).validators(epoch)
-
-
 def read_replay_row(version: Readable, valid_until: int, transaction_id: bytes) -> ReplayRow | None:
     """Return a transaction's stored outcome. The state keeps it until its ``valid_until`` has passed."""
     row = version.get(Table.REPLAY, replay_key(valid_until, transaction_id))
     return None if row is None else ReplayRow.decode(row)
-
-
-def native_balance(version: Readable, account: bytes) -> int:
-    """Return an account's free native money, which excludes its stakes."""
-    row = version.get(Table.NATIVE, account)
-    return 0 if row is None else Native.decode(row).free
 
 
 def check_native_supply(version: Readable) -> list[str]:

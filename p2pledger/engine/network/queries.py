@@ -273,11 +273,6 @@ def can_run_in_worker(query: Query, node: Node) -> bool:
     return query.kind in node.application.query_kinds or query.kind in _HEAVY_KINDS
 
 
-def runs_programs(query: Query, node: Node) -> bool:
-    """Return whether answering this query may run a ledger program that the client has chosen."""
-    return effort_of(query, node) is QueryEffort.TRIAL
-
-
 def _answer_row(node: Node, fields: Fields, reader: Access) -> answers.RowAnswer:
     """Answer the query ``row`` from the newest certified state, with a proof, the header and its finalisation.
 

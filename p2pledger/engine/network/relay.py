@@ -99,10 +99,7 @@ class Outgoing:
 class RelayCounters:
     """The relay's counters since the node started."""
 
-    published: int = 0
-    delivered: int = 0
     duplicates: int = 0
-    forwarded: int = 0
     served: int = 0
     asked: int = 0
     broken_promises: int = 0
@@ -271,7 +268,6 @@ class Relay:
         identifier, messages = split_payload(topic, data)
         if self._was_seen(identifier):
             return identifier
-        self.counters.published += 1
         self._cache_payload(identifier, messages, len(data))
         self._to_announce[0].append(identifier)
         for key, neighbour in self.neighbours.items():
@@ -316,7 +312,6 @@ class Relay:
             neighbour = self.neighbours[key]
             if delivery.id not in neighbour.known:
                 neighbour.mark_known(delivery.id)
-                self.counters.forwarded += 1
                 for message in kept.messages:
                     self._send(key, message, bulk=True)
 
@@ -379,7 +374,6 @@ class Relay:
         coming.pieces[piece.index] = piece
         coming.due_ms = self._now_ms + self._timeout_ms
         for other in coming.waiting:
-            self.counters.forwarded += 1
             self._send(other, piece, bulk=True)
         if 32 * len(coming.pieces) < len(coming.head.pieces):
             return []
@@ -390,7 +384,6 @@ class Relay:
         return [Delivery(coming.head.topic, data, piece.id, key)]
 
     def _reward_first_delivery(self, neighbour: Neighbour) -> None:
-        self.counters.delivered += 1
         neighbour.score = min(neighbour.score + 1, _MAX_SCORE)
 
     def _cache_payload(self, identifier: bytes, messages: tuple[Message, ...], size_bytes: int) -> None:

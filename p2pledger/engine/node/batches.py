@@ -120,12 +120,6 @@ def scan_signed_batch(data: bytes, network_id: bytes, parameters: Parameters) ->
     return columns if is_signed else None
 
 
-def maker_of(data: bytes, network_id: bytes, parameters: Parameters) -> tuple[bytes, int] | None:
-    """Return a batch's signer and epoch; None if it is malformed or unsigned."""
-    columns = scan_signed_batch(data, network_id, parameters)
-    return None if columns is None else (columns.maker, columns.epoch)
-
-
 def make_batch(
     transactions: Sequence[bytes], network_id: bytes, parameters: Parameters, maker: Keypair, epoch: int, sequence: int
 ) -> core.Columns:

@@ -38,7 +38,6 @@ NETWORK: Final = b"bench-nw"
 LIMITS: Final = core.Limits(100_000, 64, 16, 65_536, 200_000)
 WIDTHS: Final = {1: 32, 2: 16, 3: 48, 4: 80, 8: 40}
 ASSET: Final = b"DE0005140008CSDC"
-CASH: Final = b"CNY".ljust(12, b"\0") + b"ICBC"
 PEER_SIGNATURES: Final = 200
 """The number of signatures for timing the libraries that verify one by one."""
 

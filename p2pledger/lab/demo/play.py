@@ -152,12 +152,6 @@ def operation_fields() -> dict[str, list[tuple[str, bool]]]:
     return known
 
 
-async def play(scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False) -> PlayReport:
-    """Runs a scenario from a fresh genesis to its report."""
-    async with played(scenario, view, directory=directory, explorer=explorer) as report:
-        return report
-
-
 @asynccontextmanager
 async def played(
     scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False

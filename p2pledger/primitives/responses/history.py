@@ -112,7 +112,6 @@ class CauseEntry:
 CAUSE_FIELD_COUNT: Final = 5
 MOVEMENT_FIELD_COUNT: Final = 10
 
-Entry: TypeAlias = MovementEntry | DealingEntry
 ENTRY_KINDS: Final[tuple[type[MovementEntry], type[DealingEntry]]] = (MovementEntry, DealingEntry)
 """The kinds of entry. An entry is stored as [transaction, index in this list, field, ...]."""
 

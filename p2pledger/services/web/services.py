@@ -68,8 +68,3 @@ class Errand:
     def write(self, answer: object, at: FinalBlock) -> None:
         """Serialise a response that needs no state, marked with the block ``at``, and store it in ``written``."""
         self.written = self._write(answer, at)
-
-    async def wait_indexed(self, height: int) -> None:
-        """Wait a few seconds at most for the index to reach a height. Otherwise the response is marked stale."""
-        self.require_height(height)
-        await self.read_state(lambda context: None)

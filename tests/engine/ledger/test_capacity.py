@@ -11,7 +11,6 @@ from p2pledger import _reference, core
 from p2pledger.engine.ledger.attestations import PERIOD_MS, Period, current_period
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_by_name, parameters_in_force
-from p2pledger.engine.ledger.queries import parameters_of
 from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.market.features.validators.elastic import DecisionRow, Finding, decide, weighted_median
 from p2pledger.market.rule import Refused
@@ -111,7 +110,7 @@ def test_a_fee_needs_voters_who_can_pay_both_by_seats_and_by_weight(rich: tuple[
 
 def test_a_voted_fee_is_charged_but_not_for_attestations(world: World) -> None:
     change(world, least_fee=10, block_work=400_000)
-    assert parameters_of(world.version) == parameters_in_force(world.version) != world.genesis.parameters
+    assert parameters_in_force(world.version) != world.genesis.parameters
     world.refuse("fee_too_low", PAYMENT, "alice")
     attestation, node = AttestLatency(NODE, 0, 5), account_of_key(NODE)
     assert reasons(

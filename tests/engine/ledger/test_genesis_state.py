@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.queries import parameters_of, validators_of
+from p2pledger.engine.ledger.books import validators_in_force
+from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import Account, Party, Register, Table
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -61,14 +62,14 @@ def test_genesis_state_has_native_money_and_stakes() -> None:
 
 def test_genesis_state_has_parameters_registers_and_validators() -> None:
     version = genesis_state(genesis())
-    assert parameters_of(version) == PARAMETERS
+    assert parameters_in_force(version) == PARAMETERS
     assert list(registers(version)) == [
         (b"BANK", Register(account("bank"), "cash at the bank")),
         (b"CCDC", Register(account("ccdc"), "the register of CCDC")),
         (b"CSDC", Register(account("csdc"), "the register of CSDC")),
     ]
-    assert validators_of(version, 0) == genesis().validator_set
-    assert validators_of(version, 1) is None
+    assert validators_in_force(version, 0) == genesis().validator_set
+    assert version.count(Table.VALIDATORS) == 1
 
 
 def test_genesis_state_has_no_assets_holdings_or_replay_records() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.tables import Holding, Lock, Table, holding_key, lock_key, parameter_key
+from p2pledger.engine.ledger.tables import Holding, Lock, Table, holding_key, lock_key
 from p2pledger.market.features.accounts.conservation import Finding, check_conservation
 from p2pledger.market.holdings import queries as holding_queries
 from p2pledger.market.holdings.queries import HoldingLine
@@ -103,12 +103,6 @@ def test_long_tables_are_read_to_their_end(market: Market) -> None:
     version = branch.commit()
     assert len(list(queries.rows(version, Table.HOLDINGS, BOND_ACROSS))) == 2_000
     assert len(holding_queries.holders_of(version, BOND_ACROSS)) == 1_000
-
-
-def test_a_missing_parameter_is_a_broken_state(market: Market) -> None:
-    market.alter(Table.PARAMETERS, parameter_key(1), None)
-    with pytest.raises(AssertionError, match="parameter 1 is missing"):
-        queries.parameters_of(market.version)
 
 
 def test_consistent_books_pass_the_conservation_check(market: Market) -> None:

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.queries import check_native_supply, native_balance
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.queries import check_native_supply
 from p2pledger.engine.ledger.tables import Account, Issued, Table, engine_key
 from p2pledger.market.execution.transition import reward_at
 from p2pledger.market.holdings.queries import account_of
@@ -36,7 +37,7 @@ def test_the_proposer_gets_the_fees_and_the_reward() -> None:
     refused = chain.signed(tx.Pay(BOB, ALICE, 5), "alice")
     chain.outcome([*transactions, failed, refused], header)
     miner = account_of_key(header.proposer)
-    assert native_balance(chain.version, miner) == 4 * 2 + 1_000
+    assert Books(chain.version).native_balance(miner) == 4 * 2 + 1_000
     # Nobody had opened its account: it belongs to the key that mined.
     assert account_of(chain.version, miner) == Account(Policy.of(header.proposer))
     assert check_native_supply(chain.version) == []
@@ -51,9 +52,9 @@ def test_what_was_issued_is_counted_and_never_exceeds_64_bits() -> None:
     chain.run(5)
     assert chain.version.get(Table.ENGINE, engine_key(0)) == Issued(U64_MAX).encode()
     assert check_native_supply(chain.version) == []
-    before = native_balance(chain.version, account_of_key(chain.last.proposer))
+    before = Books(chain.version).native_balance(account_of_key(chain.last.proposer))
     chain.run(4)
-    assert native_balance(chain.version, account_of_key(chain.last.proposer)) == before
+    assert Books(chain.version).native_balance(account_of_key(chain.last.proposer)) == before
 
 
 def test_an_account_with_flags_earns_all_the_same() -> None:
@@ -63,7 +64,7 @@ def test_an_account_with_flags_earns_all_the_same() -> None:
     ordered = Account(Policy.of(header.proposer), flags=1)
     chain.version = altered(chain.version, Table.ACCOUNTS, miner, ordered.encode())
     chain.block(at=header)
-    assert native_balance(chain.version, miner) == 1_000
+    assert Books(chain.version).native_balance(miner) == 1_000
     assert account_of(chain.version, miner) == ordered
 
 

@@ -71,7 +71,7 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
                 position = answer.next
                 entries += [entry for block in answer.blocks for entry in block.entries]
             assert len(entries) == count
-            lines = (await index.outcomes_of([*ids, *[bytes(32)] * 1_000, *ids])).lines
+            lines = (await index.outcomes_so_far([*ids, *[bytes(32)] * 1_000, *ids])).lines
             assert [line and line.code for line in lines] == [*[0] * len(ids), *[None] * 1_000, *[0] * len(ids)]
             status = await index.index_status()
             assert status.height <= status.final_height

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from decimal import Decimal
@@ -90,13 +90,13 @@ class IndexClient(Queries):
             return max(standing.height, client.seen_height), standing.mark
         return 0, Staleness(self.node.name, "unreachable", client.seen_height)
 
-    async def _catch_up(self, height_of: Callable[[IndexStatus], int]) -> None:
+    async def _catch_up(self) -> None:
         """Wait until the index is current. Raises StaleAnswer outside of ``allow_stale`` if it does not get there."""
         needed, mark = await self.needed_height()
         until_s = trio.current_time() + FAILOVER_TIMEOUT_S
         while mark is None:
             if self._trusts_node:
-                reached = height_of(await self.index_status())
+                reached = (await self.index_status()).final_height
             else:
                 reached = (await self._query_and_decode(Moment, "moment", "height", needed, b"")).height
             if reached >= needed:
@@ -118,20 +118,11 @@ class IndexClient(Queries):
         """Return the status as soon as the index has a height, or else after ``wait_ms`` (at most 20,000)."""
         return await self._query_and_decode(IndexStatus, "reach", height, wait_ms)
 
-    async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
+    async def outcomes_so_far(self, ids: Sequence[bytes]) -> OutcomesAnswer:
         """Return the outcomes of up to 4,096 transactions, in the order of their identifiers.
 
-        A line is None if no block up to the answer's ``height`` has the transaction. That is definitive once ``height``
-        exceeds the transaction's ``valid_until``.
+        A line is None if no block up to the answer's ``height`` has the transaction.
         """
-        answer = await self.outcomes_so_far(ids)
-        if None not in answer.lines:
-            return answer
-        await self._catch_up(lambda status: status.height)
-        return await self.outcomes_so_far(ids)
-
-    async def outcomes_so_far(self, ids: Sequence[bytes]) -> OutcomesAnswer:
-        """Like ``outcomes_of``, but do not wait for the index to catch up."""
         return await self._query_and_decode(OutcomesAnswer, "outcomes", tuple(ids))
 
     async def account_events(
@@ -178,7 +169,7 @@ class IndexClient(Queries):
             and (found := await self._query_and_decode(Moment, "moment", kind, number, register)).height >= number
         ):
             return found
-        await self._catch_up(lambda status: status.final_height)  # The index waits for the rest itself.
+        await self._catch_up()  # The index waits for the rest itself.
         return await self._query_and_decode(Moment, "moment", kind, number, register)
 
 

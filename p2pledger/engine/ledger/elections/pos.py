@@ -68,11 +68,6 @@ def coin_age(stake: Stake, height: int, cap: int) -> int:
     return stake.amount * min(max(0, height - stake.since_height), cap)
 
 
-def kernel_wins(kernel: bytes, base_target: int, coin_age: int) -> bool:
-    """Return whether a draw wins its slot. A stake without coin-age never wins."""
-    return coin_age > 0 and int.from_bytes(kernel, "big") <= min(base_target * coin_age, _U256_MAX)
-
-
 def base_target(state: Readable, parameters: Parameters) -> int:
     """Return the next block's target per unit of coin-age: the greatest draw that wins with a coin-age of 1."""
     size = parameters.difficulty_window

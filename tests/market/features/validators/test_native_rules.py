@@ -2,7 +2,8 @@
 
 import pytest
 
-from p2pledger.engine.ledger.queries import check_native_supply, native_balance
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.queries import check_native_supply
 from p2pledger.engine.ledger.tables import Account, Stake, Staked, Table
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.names import stake_id
@@ -22,9 +23,9 @@ FEE = 2
 def test_money_is_paid_and_every_operation_charged() -> None:
     chain = Chain(network("pow"))
     assert chain.titles(chain.signed((tx.Pay(ALICE, CAROL, 70), tx.Pay(CAROL, BOB, 20)), "alice", "carol")) == ["ok"]
-    assert native_balance(chain.version, ALICE) == 100_000 - 70 - 2 * FEE
-    assert native_balance(chain.version, CAROL) == 50
-    assert native_balance(chain.version, BOB) == 100_020
+    assert Books(chain.version).native_balance(ALICE) == 100_000 - 70 - 2 * FEE
+    assert Books(chain.version).native_balance(CAROL) == 50
+    assert Books(chain.version).native_balance(BOB) == 100_020
     assert check_native_supply(chain.version) == []
 
 
@@ -42,8 +43,8 @@ def test_a_failed_transaction_costs_its_fee_and_nothing_else() -> None:
     assert chain.titles(chain.signed((tx.Pay(ALICE, BOB, 5), tx.Pay(ALICE, BOB, 10**9)), "alice")) == [
         "insufficient_native"
     ]
-    assert native_balance(chain.version, ALICE) == 100_000 - 2 * FEE
-    assert native_balance(chain.version, BOB) == 100_000
+    assert Books(chain.version).native_balance(ALICE) == 100_000 - 2 * FEE
+    assert Books(chain.version).native_balance(BOB) == 100_000
 
 
 def test_all_that_one_has_can_be_spent_and_leaves_no_row() -> None:
@@ -60,12 +61,12 @@ def test_a_stake_is_made_and_taken_back_whole(engine: str) -> None:
     name = stake_id(ALICE, SALT)
     assert dict(stakes_owned_by(chain.version, ALICE))[name] == Stake(ALICE, 500, chain.height, NODE)
     assert chain.version.get(Table.STAKED, NODE) == Staked(before.amount + 500, before.rows + 1).encode()
-    assert native_balance(chain.version, ALICE) == 99_500 - FEE
+    assert Books(chain.version).native_balance(ALICE) == 99_500 - FEE
     assert check_native_supply(chain.version) == []
     assert chain.titles(chain.signed(tx.Unstake(ALICE, name), "alice")) == ["ok"]
     assert chain.version.get(Table.STAKES, name) is None
     assert chain.version.get(Table.STAKED, NODE) == before.encode()
-    assert native_balance(chain.version, ALICE) == 100_000 - 2 * FEE
+    assert Books(chain.version).native_balance(ALICE) == 100_000 - 2 * FEE
 
 
 def test_the_last_stake_behind_a_key_leaves_no_row() -> None:
@@ -149,6 +150,6 @@ def test_a_free_network_stakes_without_fees() -> None:
     chain = Chain(network("dpos", "consortium"))
     own = [name for name, stake in stakes_owned_by(chain.version, ALICE)]
     assert chain.titles(chain.signed(tx.Unstake(ALICE, own[0]), "alice", max_fee=0)) == ["ok"]
-    amount = native_balance(chain.version, ALICE)
+    amount = Books(chain.version).native_balance(ALICE)
     assert chain.titles(chain.signed(tx.Stake(ALICE, amount, SALT, NODE), "alice", max_fee=0)) == ["ok"]
     assert (chain.version.count(Table.NATIVE), check_native_supply(chain.version)) == (0, [])

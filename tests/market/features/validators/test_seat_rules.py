@@ -4,10 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.books import validators_in_force
+from p2pledger.engine.ledger.books import Books, validators_in_force
 from p2pledger.engine.ledger.elections import poa
 from p2pledger.engine.ledger.elections.dpos import Schedule
-from p2pledger.engine.ledger.queries import native_balance
 from p2pledger.engine.ledger.tables import EvidenceRow, Table, evidence_key
 from p2pledger.market.holdings.queries import account_of
 from p2pledger.primitives.chain import transactions as tx
@@ -71,7 +70,7 @@ def test_the_present_and_the_next_epoch_are_fixed_and_the_one_after_is_set_once(
     assert chain.titles(chain.signed(others, "alice")) == ["bad_epoch"]
     with_both = (approved(chain, 3, *PRODUCERS), tx.Pay(ALICE, BOB, 1))
     assert chain.titles(chain.signed(with_both, "alice")) == ["bad_epoch"]
-    assert native_balance(chain.version, BOB) == 100_000
+    assert Books(chain.version).native_balance(BOB) == 100_000
 
 
 def test_who_signs_two_blocks_of_a_view_is_out_from_the_next_open_epoch_on() -> None:
