@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
+from p2pledger.client.access.empty_directory import remove_entry
 from p2pledger.engine.directory.config import GENESIS_FILE
 from p2pledger.engine.interruption import defer_interruption
 from p2pledger.primitives.errors import BadConfiguration
@@ -27,15 +27,8 @@ def purge_cluster(directory: Path) -> None:
     nodes, genesis = directory / "nodes", directory / GENESIS_FILE
     for path in [*(() if nodes.is_symlink() else nodes.iterdir()), *directory.iterdir()]:
         if path not in (nodes, genesis):
-            _remove(path)
+            remove_entry(path)
     with defer_interruption():
-        _remove(nodes)
+        remove_entry(nodes)
         genesis.unlink()
         directory.resolve().rmdir()
-
-
-def _remove(path: Path) -> None:
-    if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
-    else:
-        path.unlink()

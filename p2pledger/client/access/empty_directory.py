@@ -114,11 +114,11 @@ def _require_only_remains(directory: Path) -> None:
 
 def _remove_remains(directory: Path) -> None:
     for path in _find_remains(directory):
-        _remove(path)
+        remove_entry(path)
     sync_directory(directory)
 
 
-def _remove(path: Path) -> None:
+def remove_entry(path: Path) -> None:
     if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path)
     else:

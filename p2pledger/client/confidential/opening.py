@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger import core
+from p2pledger.client.confidential.messages import read_body
 from p2pledger.client.confidential.notes import SignedTicket, commitment_of, zero_statement
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.finality import (
@@ -229,7 +230,7 @@ def check_opening(data: bytes, genesis_hash: TrustedGenesis = None) -> Opening:
 
     facts = _ProvenState(file, genesis_hash, [each for each, _, _ in settled])
     made = notes_of(transaction)
-    known = {note: found for body in file.origins for note, found in notes_of(_decode_transaction(body)).items()}
+    known = {note: found for body in file.origins for note, found in notes_of(read_body(body)).items()}
     notes = {spent.note: known[spent.note] for _, leg, _ in legs for spent in leg.inputs if spent.note in known} | made
     opened: dict[bytes, OpenedNote] = {}
     for disclosure in file.disclosures:
@@ -255,10 +256,6 @@ def check_opening(data: bytes, genesis_hash: TrustedGenesis = None) -> Opening:
     return Opening(transaction.id, header.height, header.time_ms, lines, finality, tuple(dict.fromkeys(headers)))
 
 
-def _decode_transaction(body: bytes) -> Transaction:
-    return Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
-
-
 def _verify_finality(
     file: OpeningFile, headers: tuple[bytes, ...], certificate: bytes, trusted: TrustedGenesis
 ) -> Finality:
@@ -269,7 +266,7 @@ def _verify_settlement(
     file: OpeningFile, part: Settlement, trusted: TrustedGenesis
 ) -> tuple[Transaction, Header, Finality]:
     finality = _verify_finality(file, part.headers, part.certificate, trusted)
-    transaction = _decode_transaction(part.body)
+    transaction = read_body(part.body)
     header = Header.of(decode(part.header, limit_bytes=len(part.header), what="header"))
     if header.id != finality.header.parent:
         raise PeerFault(

@@ -14,7 +14,7 @@ from p2pledger.client.access.directory import is_institution
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.cluster.validator_sets import validator_sets
-from p2pledger.engine.directory.config import GENESIS_FILE, NETWORK_FILE, manifest_text
+from p2pledger.engine.directory.config import GENESIS_FILE, NETWORK_FILE, load_manifest
 from p2pledger.engine.network.topology import Topology
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators, quorum_of
@@ -42,7 +42,7 @@ def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any
     if directory is None or not (directory / GENESIS_FILE).is_file():
         if manifest is None:
             return None
-        planned = _topology(manifest)
+        planned = load_manifest(manifest)
         seats = [_Seat(name, 1, planned.region_of(name)) for name in planned.nodes]
         return _validated(seats, quorum_of(len(seats)), "the nodes of the manifest")
     if manifest is None and (directory / NETWORK_FILE).is_file():
@@ -52,7 +52,7 @@ def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any
         announced = {contact.key: contact.region for contact in Institution.load(directory).contacts()}
     elif manifest is None:
         return None
-    topology = Topology() if manifest is None else _topology(manifest)
+    topology = Topology() if manifest is None else load_manifest(manifest)
     genesis = load_genesis(directory)
     validators, source = trio.run(_in_force, directory, genesis)
     seats = [
@@ -62,10 +62,6 @@ def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any
     # Under pow and pos one producer is enough.
     needed = 1 if genesis.engine in ("pow", "pos") else validators.quorum
     return _validated(seats, needed, source, is_announced=manifest is None)
-
-
-def _topology(manifest: Path) -> Topology:
-    return Topology.parse(manifest_text(manifest), where=str(manifest))
 
 
 async def _in_force(directory: Path, genesis: Genesis) -> tuple[Validators, str]:

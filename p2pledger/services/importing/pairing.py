@@ -62,8 +62,8 @@ from p2pledger.services.importing.instructions import PENDING, Options
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.near_trades import NearTrades
 from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedRow
-from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, refusal
-from p2pledger.services.importing.staging import PAGE, Row, Staging, State
+from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, pages_of, refusal
+from p2pledger.services.importing.staging import Row, Staging, State
 from p2pledger.services.importing.trade_lists import TradeLists
 from p2pledger.services.importing.unattributed import UnattributedRows
 
@@ -648,16 +648,16 @@ class Pairing:
             if link.signing and link.fallback and sender.was_refused(link.signing.salt):
                 await sender.withdraw(link.row, link.signing.salt)
                 links[link.row.id] = link.fallback
-        await sender.enter(_pages([link.signing for link in links.values() if link.signing]), signed)
+        await sender.enter(pages_of([link.signing for link in links.values() if link.signing]), signed)
         jobs = [
             Job(x.row, x.side.salt, (*x.first, x.side.side_to_send(self._market)), (x.side.by,)) for x in links.values()
         ]
-        await sender.enter(_pages(jobs), entered)
+        await sender.enter(pages_of(jobs), entered)
         links.clear()
 
     async def pair_shared(self, sender: Sender) -> None:
         """Pair the bookings that both firms have under one reference. If one is refused, the next import does it."""
-        await sender.enter(_pages(self._shared), lambda job, outcome: None)
+        await sender.enter(pages_of(self._shared), lambda job, outcome: None)
 
     async def warnings(self) -> list[str]:
         """Return the warnings about other firms' bookings that resemble a side, or a row declared separate."""
@@ -722,10 +722,6 @@ def _without_reversed(lines: Iterable[FirmTrade]) -> Iterator[FirmTrade]:
         else:
             settled[line.reference, line.trade_day, legs].append(line)
     yield from chain.from_iterable(settled.values())
-
-
-def _pages(jobs: list[Job]) -> Iterator[list[Job]]:
-    return (jobs[at : at + PAGE] for at in range(0, len(jobs), PAGE))
 
 
 def _books_only(operations: tuple[Operation, ...], side: ImportedTrade) -> bool:

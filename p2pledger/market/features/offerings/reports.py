@@ -24,16 +24,13 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.offerings import Verdict
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
-
-
-def _amount(read: Reading, amount: int, asset: bytes) -> str:
-    return f"{amount_text(amount, read.decimals(asset))} {read.labels.asset(asset)}"
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -57,7 +54,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         elif row.status is Status.OPEN and account in (terms.by, terms.witness):
             sentence = f"{amount_text(row.demand, read.decimals(terms.security))} subscribed so far"
         elif row.status is Status.OPEN:
-            funds = _amount(read, require_subscription(read.books, identifier, account)[1].funds, terms.money)
+            funds = units_text(read, require_subscription(read.books, identifier, account)[1].funds, terms.money)
             sentence = f"your subscription of {funds} is binding"
             if read.block.time_ms < terms.cut_off_ms and not (campaign and is_lead(read.books, campaign, account)):
                 what, deadline_ms = "withdraw_subscription", terms.cut_off_ms
@@ -71,20 +68,20 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 def _claim_task(read: Reading, row: OfferingRow, claim: Subscription) -> str:
     dues, money = due_back(read.books, row, claim, claim.unreturned), row.terms.money
     if dues.is_pending:
-        return f"claim your repayment of {_amount(read, claim.withheld, money)} once your bonds are redeemed"
+        return f"claim your repayment of {units_text(read, claim.withheld, money)} once your bonds are redeemed"
     set_off = min(dues.assets.pop(money, 0), claim.withheld)
-    items = [_amount(read, units, asset) for asset, units in dues.assets.items()]
+    items = [units_text(read, units, asset) for asset, units in dues.assets.items()]
     items += ["your claim to the unpaid redemption"] * bool(dues.debts)
     given = " and ".join(items) if items and set_off < claim.withheld else "nothing"
-    less = f" (less {_amount(read, set_off, money)} paid for the securities)" * bool(set_off)
-    return f"return {given} for your repayment of {_amount(read, claim.withheld, money)}{less}, or waive it"
+    less = f" (less {units_text(read, set_off, money)} paid for the securities)" * bool(set_off)
+    return f"return {given} for your repayment of {units_text(read, claim.withheld, money)}{less}, or waive it"
 
 
 def _campaign_task(
     read: Reading, identifier: bytes, row: OfferingRow, campaign: CampaignRow, account: bytes
 ) -> tuple[str, str]:
     number, report = campaign.reached + 1, campaign.open_report
-    payout = _amount(read, payout_of(row, campaign, number), row.terms.money)
+    payout = units_text(read, payout_of(row, campaign, number), row.terms.money)
     milestone = f"milestone {number} ({campaign.terms.milestones[campaign.reached].title})"
     if account == row.terms.by:
         if report is None:

@@ -18,6 +18,7 @@ from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.indexes import EVERYBODY
+from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
@@ -30,7 +31,6 @@ from p2pledger.primitives.responses.fails import (
     PenaltyLine,
 )
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import rate_text
 
@@ -111,7 +111,7 @@ def buy_in_tasks(
     calendar, legs = require_calendar(books, row.calendar), legs_of(books, identifier)
     day = running_days_after(books, calendar, row.effective_day, rules.buy_in_days)
     for each in late:
-        units = f"{_text(read, legs[each.leg].amount, each.asset)} for {about} by the cut-off of {day_text(day)}"
+        units = f"{units_text(read, legs[each.leg].amount, each.asset)} for {about} by the cut-off of {day_text(day)}"
         if each.creditor in accounts:
             what = f"unless {read.called(each.debtor)} delivers {units}, buy them elsewhere and cancel it"
             yield TaskLine("buy_in", identifier, each.creditor, calendar.cut_off_ms(day), what)
@@ -167,9 +167,5 @@ def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             task, why = "authorise_penalties", "the daily limit of the mandate is used up"
         else:
             task, why = "cover", "the money is missing or blocked; it is tried after the next cut-off"
-        what = f"penalties of {_text(read, owed, mandate.money)} are owed in {mandate.calendar}: {why}"
+        what = f"penalties of {units_text(read, owed, mandate.money)} are owed in {mandate.calendar}: {why}"
         yield TaskLine(task, key[1:33], mandate.account, 0, what)
-
-
-def _text(read: Reading, amount: int, asset: bytes) -> str:
-    return f"{amount_text(amount, read.decimals(asset))} {read.labels.asset(asset)}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
@@ -30,7 +30,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Counterparts, Pairing, pair_breaks
 from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
-from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.instruction_views import concerns, leg_lines
 from p2pledger.market.features.settlement.views.sides import repeated_trade
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
@@ -51,7 +51,7 @@ from p2pledger.primitives.responses.matching import (
     TradeBreak,
     TradeBreaks,
 )
-from p2pledger.primitives.responses.views import LegLine, TaskLine
+from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.fields import Reference
 from p2pledger.primitives.schema.schemas import ListOf
 from p2pledger.primitives.text.amounts import amount_text
@@ -111,7 +111,7 @@ class Breaks:
             return None
         listing = find_listing(books, key, other)
         agreed = (listing and listing[1].legs) or legs_of(books, other)
-        legs = _leg_lines(read, [leg for leg in agreed if is_between_firms(books, key, leg)])
+        legs = leg_lines(read, [leg for leg in agreed if is_between_firms(books, key, leg)])
         ours = terms_of(read, identifier, row)
         theirs = replace(terms_of(read, other, trade), reference=key.reference, legs=legs, leg_count=len(legs))
         differences = [
@@ -159,16 +159,12 @@ def _own_accounts_text(books: Books, sender: bytes, terms: InstructionTerms) -> 
     return ", ".join(each.hex()[:16] for each in accounts if holder_of(books, each) == holder_of(books, sender))
 
 
-def _leg_lines(read: Reading, legs: Sequence[LegRow]) -> tuple[LegLine, ...]:
-    return tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs)
-
-
 def terms_of(read: Reading, identifier: bytes, row: InstructionRow) -> InstructionTerms:
     legs = visible_legs(read.scope, read.books, identifier, row)
     return InstructionTerms(
         *(identifier, row.by, row.counterparty, row.own_reference, row.reference),
         *(row.trade_day, row.settle_day, row.calendar, row.leg_count),
-        _leg_lines(read, legs),
+        leg_lines(read, legs),
         row.former_digests if read.scope.may_read(row.by) else b"",  # A digest would betray hidden fees.
     )
 

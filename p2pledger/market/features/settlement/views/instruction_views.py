@@ -109,12 +109,12 @@ def instruction_charges(read: Reading, fields: Fields) -> InstructionCharges:
     trade = principal_of(books, identifier)
     return InstructionCharges(
         tuple(position for position, leg in enumerate(legs) if leg.is_charge),
-        _leg_lines(read, charges_of(visible_legs(scope, books, *trade))),
-        _leg_lines(read, visible_added_charges(scope, books, *trade)),
+        leg_lines(read, charges_of(visible_legs(scope, books, *trade))),
+        leg_lines(read, visible_added_charges(scope, books, *trade)),
     )
 
 
-def _leg_lines(read: Reading, legs: Iterable[LegRow]) -> tuple[LegLine, ...]:
+def leg_lines(read: Reading, legs: Iterable[LegRow]) -> tuple[LegLine, ...]:
     return tuple(LegLine(leg.giver, leg.taker, leg.asset, read.decimals(leg.asset), leg.amount) for leg in legs)
 
 
@@ -147,7 +147,7 @@ def _reported(read: Reading, identifier: bytes, row: InstructionRow, standing: S
         tuple(orders),
         row.leg_count,
         row.legs_digest if len(legs) == row.legs_there else _digest_to_affirm(read, principal),
-        _leg_lines(read, legs),
+        leg_lines(read, legs),
     )
 
 
