@@ -328,7 +328,7 @@ class Node(ABC):
         if self._control >= 0:
             self._order({"shun": [key.hex() for key in keys]})
 
-    def trouble(
+    def set_link_faults(
         self, delays_ms: Mapping[str, float], bandwidth_mbit: float | None, losses: Mapping[str, float] | None = None
     ) -> None:
         """Replace the node's injected faults: extra latency and loss to the named nodes, and its uplink bandwidth."""

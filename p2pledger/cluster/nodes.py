@@ -367,7 +367,9 @@ class Nodes:
             name = node.name
             cut_off = [other for other in self.added if manifest is not None and manifest.is_cut(name, other)]
             node.ban([keys[other] for other in (*faults.strangers_of(name), *cut_off) if other in keys])
-            node.trouble(faults.delays_from(name), faults.bandwidths_mbit.get(name), faults.losses_from(name, keys))
+            node.set_link_faults(
+                faults.delays_from(name), faults.bandwidths_mbit.get(name), faults.losses_from(name, keys)
+            )
             node.skew(self.ahead_ms + faults.skews_ms.get(name, 0.0))
         self.save_state()
 

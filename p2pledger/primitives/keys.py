@@ -107,7 +107,7 @@ class Keypair:
         return False
 
     @property
-    def trouble(self) -> str:
+    def signer_fault(self) -> str:
         """The reason why a node's external signer is unavailable, or empty.
 
         While it is set, signing raises ``SignerFailed``.

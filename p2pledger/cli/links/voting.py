@@ -180,12 +180,12 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
     async def work(linked: LinkedLedgers) -> list[tuple[str, LedgerLinkLine]]:
         checks = LinkChecks(linked.ledgers)
         found = [(on, line) for on in linked.ledgers for line in await linked.links(on)]
-        faults.extend([await checks.trouble(on, line.ledger) for on, line in found])
+        faults.extend([await checks.find_fault(on, line.ledger) for on, line in found])
         hashes = {on: hash_of(ledger.client) for on, ledger in linked.ledgers.items()}
         statuses = {(on, line.ledger): line.status for on, line in found}
         for on, other in permutations(hashes, 2):
             if (on, hashes[other]) not in statuses and statuses.get((other, hashes[on]), "closed") != "closed":
-                missing.append(await checks.trouble(on, hashes[other]))
+                missing.append(await checks.find_fault(on, hashes[other]))
         return found
 
     skipped: list[str] = []

@@ -386,7 +386,7 @@ class Intake:
     @property
     def can_make_batches(self) -> bool:
         """Whether this node can sign batches that other nodes accept."""
-        if self._host.keypair.trouble:
+        if self._host.keypair.signer_fault:
             return False
         return self._family.pending_restart is None and self.maker_authoriser(
             self._own_key, self._family.validators.epoch
@@ -449,7 +449,7 @@ class Intake:
         now_ms, mempool = self._out.now_ms, self.submissions.mempool
         oldest_ms = mempool.oldest_ms
         closed = False
-        while self._unsigned_batches and not self._host.keypair.trouble and self._lane_has_room():
+        while self._unsigned_batches and not self._host.keypair.signer_fault and self._lane_has_room():
             if not self._make_batch(*self._unsigned_batches.popleft()):
                 self._unsigned_batches.rotate(1)  # It stays the first.
                 break

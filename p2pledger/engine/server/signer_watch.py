@@ -62,7 +62,7 @@ class WatchedSigner(Keypair):
         return True
 
     @property
-    def trouble(self) -> str:
+    def signer_fault(self) -> str:
         return self._fault
 
     @property
@@ -79,8 +79,8 @@ class WatchedSigner(Keypair):
         return self._request_signature(partial(self._signer.sign_transaction, message, body), may_refuse=True)
 
     def _request_signature(self, sign: Callable[[], bytes], *, may_refuse: bool = False) -> bytes:
-        if self.trouble:
-            raise SignerFailed("the node's signer is unavailable", why=self.trouble, code="signer_away")
+        if self.signer_fault:
+            raise SignerFailed("the node's signer is unavailable", why=self.signer_fault, code="signer_away")
         began_s = perf_counter()
         try:
             signature = self.request(sign)
@@ -107,10 +107,10 @@ class WatchedSigner(Keypair):
         pause_s = _BACKOFF_S.first
         while True:
             self._failed = trio.Event()
-            if not self.trouble:
+            if not self.signer_fault:
                 with trio.move_on_after(_TEST_INTERVAL_S):
                     await self._failed.wait()
-            if not self.trouble:
+            if not self.signer_fault:
                 if await self._test_signer():
                     pause_s = _BACKOFF_S.first
             else:
@@ -121,7 +121,7 @@ class WatchedSigner(Keypair):
 
     async def _test_signer(self) -> bool:
         """Return whether the signer signs in time. It counts as back only if the test began after its failure."""
-        was_away, sign = bool(self.trouble), partial(self._signer.sign, _TEST_MESSAGE)
+        was_away, sign = bool(self.signer_fault), partial(self._signer.sign, _TEST_MESSAGE)
         try:
             if was_away:  # Starting the signer and logging in may take longer.
                 await trio.to_thread.run_sync(sign, abandon_on_cancel=True)
@@ -152,7 +152,7 @@ class WatchedSigner(Keypair):
 
     def _record_failure(self, error: SignerFailed) -> None:
         fault = f"{error.what}: {error.why}" if error.why else error.what
-        if fault != self.trouble:
+        if fault != self.signer_fault:
             self._fault = fault
             self._log("error", "signer_away", (("code", error.code), ("sentence", str(error))))
 

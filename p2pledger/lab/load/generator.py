@@ -13,7 +13,7 @@ sent later because something else was slow.
 A gateway is one client with a home node. It sends what is due in groups, because a message costs the same whatever it
 carries. *Busy* is not an outcome, nor is ``block_full``, which leaves the trade unexecuted. The gateway then slows down
 as the library does (``engine/rpc/send_window.py``): trades wait in its backlog, oldest first, while their clocks run.
-One that has used up two thirds of its client's patience there is not sent any more, and will be given up.
+One that has used up two thirds of its client's timeout there is not sent any more, and will be given up.
 If the gateway's node goes away, it connects to the next one and sends everything again that it has not seen final:
 a transaction is executed once, whatever the number of copies, and every session that submitted it is told its outcome.
 

@@ -26,7 +26,7 @@ class _SignerKeypair(Keypair):
     signer: SimulatedSigner
 
     @property
-    def trouble(self) -> str:
+    def signer_fault(self) -> str:
         return "the simulated signer is away" if self.signer.is_away else ""
 
     @property
@@ -35,6 +35,6 @@ class _SignerKeypair(Keypair):
 
     def sign(self, message: bytes) -> bytes:
         if self.signer.is_away:
-            raise SignerFailed(self.trouble)
+            raise SignerFailed(self.signer_fault)
         self.signer.waited_us += self.signer.delay_us
         return Keypair.sign(self, message)

@@ -87,6 +87,6 @@ def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Bl
     if header.view != slot:
         raise PeerFault(f"its view is {header.view}, and must be {slot}", code="slot_mismatch")
     standing = read_eligibility(genesis, outcome.version, parent.header.view)
-    judged = rule.form(header) or rule.validate(header, BlockRef.of(parent.header), standing)
-    if isinstance(judged, str):
-        raise PeerFault(f"its producer was not eligible ({judged})", code=judged)
+    verdict = rule.form(header) or rule.validate(header, BlockRef.of(parent.header), standing)
+    if isinstance(verdict, str):
+        raise PeerFault(f"its producer was not eligible ({verdict})", code=verdict)

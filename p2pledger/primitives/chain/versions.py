@@ -3,7 +3,7 @@
 A released version gives the same results for ever. Code whose result differs by version asks for a ``Gate`` and never
 compares version numbers:
 
-    if place.has(Gate.STRICT_LEI): ...              # while a block executes
+    if block.has(Gate.STRICT_LEI): ...              # while a block executes
     if Gate.STRICT_LEI.applies(rules_version): ...  # anywhere else
     if (rules_version >= GATE_STRICT_LEI) ...       # in C, from the generated ``numbers.h``
 

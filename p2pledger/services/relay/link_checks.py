@@ -38,7 +38,7 @@ class LinkChecks:
         self._labels = {hash_of(ledger.client): label for label, ledger in ledgers.items()}
         self._sound: dict[tuple[str, bytes], tuple[float, LedgerLinkLine]] = {}
 
-    async def trouble(self, on: str, source: bytes, deadline_ms: int = 0, *, is_fresh: bool = True) -> str:
+    async def find_fault(self, on: str, source: bytes, deadline_ms: int = 0, *, is_fresh: bool = True) -> str:
         """Return why the ledger ``on`` would refuse proofs from ``source``, and the remedy, or else "".
 
         ``deadline_ms`` is that of a trade. Without ``is_fresh``, a link that was just found sound is not read again.

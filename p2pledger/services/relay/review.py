@@ -38,7 +38,7 @@ async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[st
                 found.append(f"{on} has refused the trade")
                 continue
             for other in terms.parts:
-                if other is not part and (fault := await checks.trouble(on, other.ledger, terms.deadline_ms)):
+                if other is not part and (fault := await checks.find_fault(on, other.ledger, terms.deadline_ms)):
                     found.append(fault)
             if part.calendar and not vote and not await _has_calendar(ledgers[on], part.calendar):
                 found.append(f"{on} has no calendar {escape_invisible(part.calendar)}")
@@ -72,7 +72,7 @@ async def require_links(terms: CrossTerms, ledgers: Mapping[str, Ledger], on: st
         if (own := hash_of(ledger.client)) not in parts:
             continue
         for source in parts:
-            if source != own and (why := await checks.trouble(label, source, terms.deadline_ms, is_fresh=False)):
+            if source != own and (why := await checks.find_fault(label, source, terms.deadline_ms, is_fresh=False)):
                 with allow_stale():
                     links, now_ms = (await links_of(client)).statement.lines, await ledgers[on].clock_ms()
                     live = {each.ledger for each in links if each.status == "live" and each.trusted_until_ms >= now_ms}

@@ -180,7 +180,7 @@ def _penalties(context: ReadContext, own: _Own) -> _Items:
         )
 
 
-def _troubled_instructions(context: ReadContext, own: _Own, *, is_failing: bool) -> _Items:
+def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool) -> _Items:
     """Yield the failing instructions if ``is_failing``, and otherwise the unmatched and blocked ones.
 
     Unmatched and failed instructions are recognised by the kind of their scheduled task, and are read first. The many
@@ -337,14 +337,14 @@ KINDS: Final[Mapping[str, tuple[str, Callable[[ReadContext, _Own], _Items]]]] = 
     "obligation": ("critical", _obligations),
     "late_repo": ("critical", _late_repos),
     "late_contract": ("critical", _late_contracts),
-    "failing_instruction": ("critical", partial(_troubled_instructions, is_failing=True)),
+    "failing_instruction": ("critical", partial(_unsettled_instructions, is_failing=True)),
     "halted_book": ("warning", _halted_books),
     "recovery": ("warning", _recoveries),
     "margin_call": ("warning", _margin_calls),
     "penalty": ("warning", _penalties),
     "queued_payment": ("warning", _queued_payments),
     "waiting_bond": ("warning", _waiting_bonds),
-    "blocked_instruction": ("warning", partial(_troubled_instructions, is_failing=False)),
+    "blocked_instruction": ("warning", partial(_unsettled_instructions, is_failing=False)),
     "order": ("warning", _orders),
     "proposal": ("notice", _proposals),
 }

@@ -26,7 +26,7 @@ from p2pledger.primitives.schema.schemas import within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
-_MOST: Final = 20
+_LIMIT: Final = 20
 """The maximum number of results."""
 _MAX_COMPARED: Final = 20_000
 """The maximum number of names, and of references, that are compared for a suggestion."""
@@ -60,7 +60,7 @@ def search(context: ReadContext, text: Annotated[str, within(1, 200)]) -> Search
     """Find instruments, markets, books and parties by part of their name, and other records by reference, by
     identifier, or by its first 8 digits or more. An instruction needs only 4."""
     wanted = text.strip() or text
-    lines = list({(one.kind, one.id, one.at): one for one in islice(_found(context, wanted), _MOST)}.values())
+    lines = list({(one.kind, one.id, one.at): one for one in islice(_found(context, wanted), _LIMIT)}.values())
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(context, wanted)))
 
 
@@ -75,10 +75,10 @@ def _found(context: ReadContext, text: str) -> Iterator[Found]:
         if any(folded in _folded(word) for word in (one.title, one.detail.partition(";")[0])):
             yield one
     if len(text.encode()) <= 35:
-        for line in context.view("instruction_list", b"", b"", text, b"", _MOST).lines:
+        for line in context.view("instruction_list", b"", b"", text, b"", _LIMIT).lines:
             yield _instruction(context, line.line)
     if re.fullmatch("[0-9a-fA-F]{4,63}", text):
-        for line in context.view("instructions", b"", _before(text), _MOST).lines:
+        for line in context.view("instructions", b"", _before(text), _LIMIT).lines:
             if line.id.hex().startswith(text.lower()):
                 yield _instruction(context, line)
     yield from (_instruction(context, line, at) for line, at in _retired(context, text))
@@ -95,7 +95,9 @@ def _records(context: ReadContext, text: str) -> Iterator[Found]:
         lines += [line for kind in kinds for line in context.view("identifiers", kind, text).lines]
         index, finals = context.past.index, context.past.finals
         for kind in "transaction", "trading_order":
-            lines += islice(past_identifiers(index, finals, context.reading, kind, text.lower(), context.height), _MOST)
+            lines += islice(
+                past_identifiers(index, finals, context.reading, kind, text.lower(), context.height), _LIMIT
+            )
     for line in lines:
         yield from _identified(context, line.id)
 

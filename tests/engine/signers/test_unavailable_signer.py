@@ -37,7 +37,7 @@ class Flaky(Keypair):
     """With ``fails_in`` it signs so many messages; it signs the next one too, but that signature is lost."""
 
     __setattr__ = object.__setattr__
-    trouble = ""
+    signer_fault = ""
     signing_ms = 0
 
     def __init__(self, key: Keypair) -> None:
@@ -47,10 +47,10 @@ class Flaky(Keypair):
         self.signed: list[bytes] = []
 
     def sign(self, message: bytes) -> bytes:
-        if not self.trouble:
+        if not self.signer_fault:
             self.signed.append(message)
-            self.trouble, self.fails_in = "away" if self.fails_in == 0 else "", self.fails_in - 1
-        if self.trouble:
+            self.signer_fault, self.fails_in = "away" if self.fails_in == 0 else "", self.fails_in - 1
+        if self.signer_fault:
             raise SignerFailed("away")
         return self.plain.sign(message)
 
@@ -63,7 +63,7 @@ class FlakyNetwork(SmallNetwork):
         return self.peers[number].node.keypair
 
     def bring_back(self, number: int) -> None:
-        self.key(number).trouble, self.key(number).fails_in = "", -1
+        self.key(number).signer_fault, self.key(number).fails_in = "", -1
         self.step(number, SignerAvailable())
 
 
@@ -93,7 +93,7 @@ def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
     network.found()
     for _ in range(120):
         number = chance.randrange(4)
-        if network.key(number).trouble:
+        if network.key(number).signer_fault:
             network.bring_back(number)
         elif chance.random() < 0.5:
             network.key(number).fails_in = chance.randrange(3)
@@ -134,16 +134,16 @@ async def test_a_client_settles_elsewhere_when_its_validators_signer_is_away(mon
     async with Cluster(4, seed=11, processes=False, index=False) as cluster:
         ledger = await cluster.ledger("broker-1")
         first, plain_sign = ledger.client.node.node_key, TimedKeypair.sign
-        troubles = {} if fails_after_admission else {first: "away"}
+        faults = {} if fails_after_admission else {first: "away"}
 
         def sign(key: Keypair, message: bytes) -> bytes:
-            if key.public_key == first and (troubles or message.startswith(BATCH_SIGN_TAG)):
-                troubles[first] = "away"
+            if key.public_key == first and (faults or message.startswith(BATCH_SIGN_TAG)):
+                faults[first] = "away"
                 raise SignerFailed("away")
             return plain_sign(key, message)
 
         monkeypatch.setattr(TimedKeypair, "sign", sign)
-        monkeypatch.setattr(TimedKeypair, "trouble", property(lambda key: troubles.get(key.public_key, "")))
+        monkeypatch.setattr(TimedKeypair, "signer_fault", property(lambda key: faults.get(key.public_key, "")))
         assert (await ledger.transfer("broker-1", "broker-2", "CNY@ICBC", "1.00")).ok
         assert ledger.client.node.node_key != first
 
@@ -173,7 +173,7 @@ def test_a_lost_nullify_vote_rules_out_a_finalise_vote() -> None:
     key.fails_in = 0
     harness.work()
     assert (harness.wait_until(TIMEOUT_MS), len(key.signed), harness.engine.is_voting) == ([], 1, False)
-    key.trouble = ""
+    key.signer_fault = ""
     harness.engine.release_votes()
     harness.certify(VoteKind.NOTARISE, 1, FIRST.id)
     assert (len(key.signed), harness.engine.is_voting) == (1, True)
@@ -185,7 +185,7 @@ def test_a_lost_proposal_is_not_followed_by_another_in_its_view() -> None:
     harness.work()
     harness.inject(BlockBuilt(1, FIRST))
     assert harness.broadcasts() == []
-    key.trouble = ""
+    key.signer_fault = ""
     harness.engine.release_votes()
     harness.work()
     assert harness.all(BuildBlock) == []

@@ -95,9 +95,9 @@ class Monitor:
         state, sentence = self._determine_state(heard, unheard, network_height, silence)
         if state in HEALTHY_STATES and (damage := self._damage()):
             state, sentence = "damaged", f"{damage[0]}{f' (and {len(damage) - 1} more)' if len(damage) > 1 else ''}"
-        signer = "" if not node.keypair.is_external else "away" if node.keypair.trouble else "available"
-        if node.keypair.trouble:
-            away = f"{SIGNER_UNAVAILABLE} ({node.keypair.trouble})"
+        signer = "" if not node.keypair.is_external else "away" if node.keypair.signer_fault else "available"
+        if node.keypair.signer_fault:
+            away = f"{SIGNER_UNAVAILABLE} ({node.keypair.signer_fault})"
             state, sentence = ("observing", away) if state == "voting" else (state, f"{sentence}; {away}")
         skew_ms, ahead_ms = peer.reports.skew_ms(), self._ledger_ahead_ms()
         clock_problem = _clock_problem(skew_ms or 0, ahead_ms, node.parameters.max_drift_ms)

@@ -158,10 +158,10 @@ class SecureContractRule:
         if len(pledged | {(account, asset)}) > _MAX_PLEDGES:
             raise _refused(f"more than {_MAX_PLEDGES} assets are pledged")
         # The secured side may receive the collateral automatically, so it must be eligible to hold it.
-        spot, key, judged = Spot(Bucket.PLEDGED, identifier), Pledged.key(identifier, account, asset), amount
+        spot, key, tested = Spot(Bucket.PLEDGED, identifier), Pledged.key(identifier, account, asset), amount
         if (books.row(Pledged, key) or Pledged()).is_outturn:  # It ends that exemption, so the outturns must pass too.
-            judged += amount_in(books, asset, account, spot)
-        holders.validate(books, block, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
+            tested += amount_in(books, asset, account, spot)
+        holders.validate(books, block, asset, holder_of(books, row.other(account)), tested, holder_of(books, account))
         move(books, block, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
         books.put(Pledged, key, Pledged())
         if block.has(Gate.MARGIN_CALLS):

@@ -99,7 +99,7 @@ def _is_ordered(books: Books, legs: Sequence[LegRow]) -> bool:
 def gather(cycle: Cycle) -> None:
     """Phase: takes the market's instructions out of the queue. All are validated as of the start of the close."""
     books, until = cycle.books, cycle.row.until_ms.to_bytes(8, "big")
-    judged = replace(cycle.block, time_ms=cycle.row.closing.time_ms)
+    context = replace(cycle.block, time_ms=cycle.row.closing.time_ms)
     settle = partial(_settle_during_close, cycle)
     if cycle.block.has(Gate.SHORT_GATHERING):
         cycle.budget = min(cycle.budget, GATHERING_PIECE)
@@ -111,7 +111,7 @@ def gather(cycle: Cycle) -> None:
             books.put(Due, key, None)
             postpone(books, DueItem.of(key), closed)
         elif trade is not None and not close_out(books, cycle.block, cycle.market, trade, settle):
-            _admit(cycle, judged, trade)
+            _admit(cycle, context, trade)
         cycle.cost += 1 if trade is None else len(trade.legs)
         if cycle.is_spent:
             cycle.row = replace(cycle.row, cursor=key)
@@ -127,21 +127,21 @@ def _closed_register(cycle: Cycle, trade: PrincipalTrade) -> bytes:
     return converting_among(cycle.books, assets) or closed_before(cycle.books, assets, trade.row.due_ms)
 
 
-def _admit(cycle: Cycle, judged: BlockContext, trade: PrincipalTrade) -> None:
+def _admit(cycle: Cycle, context: BlockContext, trade: PrincipalTrade) -> None:
     books, row = cycle.books, moved_on(cycle.books, trade.row)
-    if judged.time_ms > row.expires_ms:
+    if context.time_ms > row.expires_ms:
         row = renewed(books, cycle.block, cycle.market, trade._replace(row=row))
     if row is not trade.row:
         trade = trade._replace(row=row)
-    if is_nettable(books, judged, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
+    if is_nettable(books, context, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
         return
     if row.due_ms > cycle.block.time_ms:
         return  # The cycle closes early, and the instruction keeps its time.
-    if (stopping := _stopping_members(cycle, judged, trade)) and (sides := novate_in(cycle, trade, stopping)):
+    if (stopping := _stopping_members(cycle, context, trade)) and (sides := novate_in(cycle, trade, stopping)):
         cycle.row = replace(cycle.row, novated=cycle.row.novated + 1)
         for side in sides.values():
             cycle.cost += len(side.legs)
-            _admit(cycle, judged, side)
+            _admit(cycle, context, side)
         return
     books.put(Due, due_key(row.due_ms, DueKind(row.due_kind), trade.identifier), None)
     stored = require_instruction(books, trade.identifier)
@@ -182,7 +182,7 @@ def _settles_committed(cycle: Cycle, trade: PrincipalTrade) -> bool:
     return True
 
 
-def _stopping_members(cycle: Cycle, judged: BlockContext, trade: PrincipalTrade) -> set[bytes]:
+def _stopping_members(cycle: Cycle, context: BlockContext, trade: PrincipalTrade) -> set[bytes]:
     """Return the members that hold a guaranteed trade or are under a regulatory order, if it is otherwise valid."""
     books, row = cycle.books, trade.row
     if not has_guarantee(books, cycle.market, trade):
@@ -192,7 +192,7 @@ def _stopping_members(cycle: Cycle, judged: BlockContext, trade: PrincipalTrade)
     }
     holders = {deliverer for deliverer, each in stated.items() if each is not None and each.held}
     try:
-        validate_instruction(books, judged, replace(row, holds=row.holds - len(holders)), trade.legs, trade.identifier)
+        validate_instruction(books, context, replace(row, holds=row.holds - len(holders)), trade.legs, trade.identifier)
     except Refused:
         return set()
     return holders | {leg.giver for leg in trade.principal if _is_ordered(books, [leg])}

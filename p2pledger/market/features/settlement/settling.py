@@ -247,10 +247,10 @@ def lock_instruction(
     return locked, legs
 
 
-def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Moment) -> InstructionRow:
-    """Return an instruction's row with the fields that locking it at ``judged_ms`` would set."""
+def as_locked(books: Books, row: InstructionRow, locked_ms: int, irrevocable: Moment) -> InstructionRow:
+    """Return an instruction's row with the fields that locking it at ``locked_ms`` would set."""
     calendar = require_calendar(books, row.calendar)
-    day = calendar.day_of(judged_ms)
+    day = calendar.day_of(locked_ms)
     return replace(
         row,
         effective_day=day,
