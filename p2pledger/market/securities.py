@@ -2,7 +2,7 @@
 
 The state root commits to everything, including native money, rewards, stakes, replay records and the engine's own rows,
 which depend on who produced which block. Two networks that execute the same trades under different engines agree on the
-accounts, assets, holdings, locks, registers and parties, on everything that the market keeps, and therefore on this
+accounts, assets, holdings, locks, registers and parties, on the market's own tables, and therefore on this
 root.
 """
 
@@ -24,7 +24,8 @@ SECURITIES_TABLES: Final = (
     *(table for table in Table if Table.ENCUMBRANCES <= table <= Table.ESCROWS),
 )
 """The tables that are always hashed. Later tables count only while they have rows, so older roots are unchanged."""
-_LATER_TABLES: Final = tuple(table for table in Table if table > Table.RULES)
+_LATER_TABLES: Final = tuple(table for table in Table if table > Table.RULES and table is not Table.SHARED)
+"""SHARED is left out, since it also has the rankings and sums of stakes."""
 
 
 def securities_root(version: core.Version, *, later: Iterable[int] = _LATER_TABLES) -> bytes:

@@ -36,7 +36,7 @@ def test_securities_root_commits_only_to_the_securities_tables(table: Table) -> 
     market = founded()
     before, root = securities_root(market.version), market.version.root()
     market.alter(table, bytes(KEY_WIDTHS[table]), b"\x91\x01")
-    is_other = table <= Table.RULES and table not in SECURITIES_TABLES
+    is_other = table is Table.SHARED or (table <= Table.RULES and table not in SECURITIES_TABLES)
     assert (securities_root(market.version) == before) is is_other
     assert market.version.root() != root
 

@@ -159,7 +159,7 @@ def business(seed, *, is_customer):
     hers = sub if is_customer else own
     world.do([Transfer(sub, BOB, BOND, 400), Transfer(BOB, hers, BOND, 400)], "broker", "bob")
     ask = venue.ask("bob", 1, 1)
-    for step in range(30):
+    for step in range(30):  # A seizure ends orders and offers by their identifiers, so the step is their salt.
         today, units, salted = world.now_ms // DAY_MS, random.randint(1, 90), {"salt": step.to_bytes(16)}
         days = {"trade_day": today, "settle_day": today + random.randrange(3)}
         scope = {"party": CAROL, "expires_ms": world.now_ms + DAY_MS, "catches_later": random.random() < 0.5}
@@ -168,9 +168,9 @@ def business(seed, *, is_customer):
         operations = random.choice(
             [
                 [venue.cancel(ask)],
-                [replace(venue.ask("broker", units, 20), by=hers)],
+                [replace(venue.ask("broker", units, 20), by=hers, **salted)],
                 [venue.bid("bob", units // 2 + 1, 20)],
-                [replace(offer(lots=units, expires_ms=world.now_ms + DAY_MS), by=hers)],
+                [replace(offer(lots=units, expires_ms=world.now_ms + DAY_MS), by=hers, **salted)],
                 gross,
                 [*gross, lock(gross[0].id, "bob")],
                 sale(hers, units, 700, calendar="NET", **days),
