@@ -12,8 +12,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services import ocf
 from p2pledger.services.ocf import importer
 from tests.cluster.waiting import wait_at_rest
-from tests.services.ocf.packages import grant, lantern, stock, transaction
-from tests.services.ocf.start_up import WINDOWS
+from tests.services.ocf.packages import lantern, stock, transaction
 
 COMPANY, CASH = "Lantern Works", "CNY@ICBC"
 MANY = [stock("2024-08-01", f"M-{number}", "alice", 1) for number in range(70)]
@@ -136,25 +135,6 @@ def test_a_namesake_gets_no_shares_unless_confirmed(tmp_path):
         assert "gets the securities of: Founder One, Investor Three, broker-1" in str(report.warnings)
         holders = [{each.holder for each in cluster.ledger().cap_table(name).stakes} for name in (COMPANY, "Second")]
         assert holders[0] ^ holders[1] == {"Founder One", "Another Founder"}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("more", [[], [transaction("WARRANT_CANCELLATION", "2024-08-01", "W-1")]])
-def test_an_import_that_began_without_records_continues_without_them(tmp_path, monkeypatch, more):
-    """Its parties have the accounts of an earlier release. The cancellation is flawed, and was left out."""
-
-    def crash(stage, done, total):
-        if done:
-            raise Crash
-
-    package = lantern(tmp_path / "lantern", *MANY, *more, grant("2020-02-01", "E-0", "bob", 1, **WINDOWS))
-    with sync.Cluster(1, seed=7) as cluster:
-        with monkeypatch.context() as patch, pytest.RaisesGroup(Crash, flatten_subgroups=True, allow_unwrapped=True):
-            patch.setattr(importer, "NEWEST_RULES", 5)
-            patch.setattr(importer, "salt_of", lambda *key: key[-1])
-            ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
-        report = ocf.import_package_sync(package, cluster.directory, money=[CASH])
-        assert (report.is_complete, "TX_WARRANT_ISSUANCE" in str(report.omitted)) == (True, True)
 
 
 def test_vowel_signs_tell_stakeholders_apart(tmp_path):

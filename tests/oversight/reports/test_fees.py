@@ -73,7 +73,7 @@ def test_trails_and_reports(market: Market) -> None:
 
 
 def test_exports(market: Market, tmp_path: Path) -> None:
-    shown(market, "export", "all", "--format", "csv", "--out", tmp_path)
+    shown(market, "report", "export", "all", "--format", "csv", "--out", tmp_path)
     files = {path.name: path.read_text() for path in tmp_path.rglob("*.csv")}
     assert [name for name, text in files.items() if LEAK.search(text)] == []
     assert OWN in next(text for name, text in files.items() if name.startswith("legs"))

@@ -1,6 +1,7 @@
 """A customer's business in its sub-account."""
 
 from dataclasses import replace
+from itertools import count
 from random import Random
 
 import pytest
@@ -150,6 +151,11 @@ def test_the_customers_ballot_stands_against_the_brokers():
     world.refuse("ballot_stands", first, "broker")
 
 
+def ranked(operation, rank):
+    """Give an order or offer an identifier that begins with its rank, since a seizure ends them in that order."""
+    return next(each for salt in count() if (each := replace(operation, salt=salt.to_bytes(16))).id[0] == rank)
+
+
 def business(seed, *, is_customer):
     """Yield each outcome and all holdings of random business in Carol's sub-account, or in an account of her own."""
     world, random = venue.listed(with_customer(reorganising.with_outturns(founded()))), Random(seed)
@@ -159,7 +165,7 @@ def business(seed, *, is_customer):
     hers = sub if is_customer else own
     world.do([Transfer(sub, BOB, BOND, 400), Transfer(BOB, hers, BOND, 400)], "broker", "bob")
     ask = venue.ask("bob", 1, 1)
-    for step in range(30):  # A seizure ends orders and offers by their identifiers, so the step is their salt.
+    for step in range(30):
         today, units, salted = world.now_ms // DAY_MS, random.randint(1, 90), {"salt": step.to_bytes(16)}
         days = {"trade_day": today, "settle_day": today + random.randrange(3)}
         scope = {"party": CAROL, "expires_ms": world.now_ms + DAY_MS, "catches_later": random.random() < 0.5}
@@ -168,9 +174,9 @@ def business(seed, *, is_customer):
         operations = random.choice(
             [
                 [venue.cancel(ask)],
-                [replace(venue.ask("broker", units, 20), by=hers, **salted)],
+                [ranked(replace(venue.ask("broker", units, 20), by=hers), step)],
                 [venue.bid("bob", units // 2 + 1, 20)],
-                [replace(offer(lots=units, expires_ms=world.now_ms + DAY_MS), by=hers, **salted)],
+                [ranked(replace(offer(lots=units, expires_ms=world.now_ms + DAY_MS), by=hers), step)],
                 gross,
                 [*gross, lock(gross[0].id, "bob")],
                 sale(hers, units, 700, calendar="NET", **days),
