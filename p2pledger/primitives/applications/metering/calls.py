@@ -20,6 +20,7 @@ from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, Wr
 from typing import Any, Final
 
 from p2pledger.primitives.applications.interruption import WATCHDOGS
+from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.meter import LOADING, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
 from p2pledger.primitives.applications.metering.prices import FUNCTION_PRICES, METHOD_PRICES, price_format
@@ -73,6 +74,7 @@ _UNBOUNDED: Final = _names(
 ) | {"from_iterable"}
 _CONSUMING: Final = _names(builtins="sorted sum", math="prod") | {"join"}
 """The price of these depends on all items of their first argument, which may be an iterator."""
+_FORMATTING: Final = _names(builtins="ascii format repr str")
 _CALLBACK_POSITIONS: Final = {
     **dict.fromkeys(_names(builtins="filter map", functools="partial reduce"), 0),
     **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
@@ -189,6 +191,9 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
         _require_repeatable(receiver, name, arguments, options)
     if meter:
         _require_allowed(meter, receiver, name, arguments)
+        if name in _FORMATTING or (name == "format" and isinstance(receiver, str)):
+            for each in (*arguments, *options.values()):
+                require_no_address(each)
         if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
             arguments[0] = list(arguments[0])
         _charge(meter, receiver, name, arguments, options)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from p2pledger.primitives.applications.metering import prices
+from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.calls import guard_call, require_writable, uncounted
 from p2pledger.primitives.applications.metering.meter import active_meter, state_error
 from p2pledger.primitives.applications.metering.sets import public_type, with_order
@@ -32,8 +33,16 @@ def _spend(steps: int) -> None:
 
 
 def _read(value: Any) -> Any:
-    """Guard a value that is compared or formatted."""
+    """Guard a value that is compared."""
     if meter := active_meter():
+        meter.spend(reading_steps(value, meter.left))
+    return value
+
+
+def _format(value: Any) -> Any:
+    """Guard a value in an f-string."""
+    if meter := active_meter():
+        require_no_address(value)
         meter.spend(reading_steps(value, meter.left))
     return value
 
@@ -96,6 +105,9 @@ def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[An
         if is_cheap_for_integers and type(left) is int is type(right) and abs(left) < _SMALL > abs(right):
             return operation(left, right)
         _spend(_OPERATOR_STEPS + price(left, right))
+        if name == "mod" and type(left) is str and active_meter():
+            for each in right if type(right) is tuple else (right,):
+                require_no_address(each)
         return with_order(operation(left, right))
 
     return apply
@@ -129,6 +141,7 @@ _GUARDS: Final[Mapping[str, Callable[..., Any]]] = {
     "close_with_run": _close_with_run,
     "contains": _contains,
     "copy": _copy,
+    "format": _format,
     "format_spec": _format_spec,
     "global": _assign_global,
     "iterate": _iterate,

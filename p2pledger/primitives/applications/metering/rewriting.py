@@ -237,7 +237,7 @@ class _Rewriter(ast.NodeTransformer):
 
     def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.AST:
         self.generic_visit(node)
-        node.value = self._wrap("order", self._wrap("read", node.value))
+        node.value = self._wrap("order", self._wrap("format", node.value))
         spec = node.format_spec
         if isinstance(spec, ast.JoinedStr) and any(isinstance(each, ast.FormattedValue) for each in spec.values):
             node.format_spec = ast.JoinedStr([ast.FormattedValue(self._wrap("format_spec", spec), -1, None)])

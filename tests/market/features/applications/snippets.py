@@ -299,6 +299,10 @@ STATEFUL = [
 ]
 
 UNREPEATABLE = [
+    "return f'{Basket().tags.copy}'",
+    "return str(word for word in 'ab')",
+    "return '{}'.format(map(str, [1]))",
+    "return '%s %s' % (1, Ranked(1).__lt__)",
     "time.time()",
     "datetime.datetime.now()",
     "datetime.date.today()",
