@@ -60,7 +60,7 @@ def result_and_notes(parse, field, plain, names, asset):
 
 
 def parse_compiled(field, plain, names, asset):
-    return parser._value_parser(field)(plain, parser._Context(names, names.say), asset)
+    return parser._value_parser(field)(plain, parser._Context(names, names.echo), asset)
 
 
 @pytest.mark.slow
