@@ -1,8 +1,11 @@
 """Record dates and repo deadlines follow the register's calendar, unless their author names another or none."""
 
+from functools import partial
+
 import pytest
 
 from p2pledger import sync
+from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id
 
@@ -32,6 +35,16 @@ def test_a_buyer_on_the_morning_after_the_record_date_gets_no_dividend(cluster):
     before = {name: ledger.holdings(name)[CASH] for name in ("broker-1", "broker-2")}
     cluster.fast_forward("3d")
     assert [ledger.holdings(name)[CASH] - amount for name, amount in before.items()] == [200, 0]
+
+
+def test_a_serviced_bond_must_name_a_calendar_if_its_register_has_one(cluster):
+    terms = {"contractType": "PAM", "contractRole": "RPA", "statusDate": "2031-03-03", "currency": CASH}
+    terms |= {"initialExchangeDate": "2031-03-03", "maturityDate": "2033-03-03", "notionalPrincipal": "100"}
+    terms |= {"nominalInterestRate": "0.03", "dayCountConvention": "A365", "cycleOfInterestPayment": "P1Y"}
+    service = partial(cluster.ledger().market.service_bond, by="broker-8", asset=SHARE, per=1)
+    with pytest.raises(InvalidInput, match='"calendar": "EAST"'):
+        service(terms=Terms.read(terms).encode())
+    service(terms=Terms.read({**terms, "calendar": "EAST"}).encode()).check()
 
 
 def test_only_a_new_record_without_a_stated_calendar_gets_the_registers(cluster):

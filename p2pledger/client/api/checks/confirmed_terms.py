@@ -23,7 +23,7 @@ ANNOUNCING: Final = frozenset(
         "WithdrawAction",
     }
 )
-DATED: Final = frozenset({"AgreeRepoTerms", "AnnounceAction", "AnnounceReorganisation", "CallVote"})
+DATED: Final = frozenset({"AgreeRepoTerms", "AnnounceAction", "AnnounceReorganisation", "CallVote", "ServiceBond"})
 BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})
 PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})
 """The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""

@@ -6,13 +6,16 @@ With UTC days, a record date would end during a local trading day, and a repo's 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.preparing.amendments import fetch_all_terms
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.actions import AnnounceAction
+from p2pledger.primitives.codec import decode
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.repos import AgreeRepoTerms
@@ -33,11 +36,14 @@ async def with_register_calendars(
     """Return the operations of one transaction, which were parsed from ``written``, with their default calendars.
 
     Actions on one security share the first one's calendar. Otherwise units that move to another register between
-    the two record times would count twice, or not at all. Raises InvalidInput ``missing_field``.
+    the two record times would count twice, or not at all. Raises InvalidInput ``missing_field`` or
+    ``risk_not_accepted``.
     """
     done = list(operations)
     chosen: dict[bytes, str] = {}
     for at, (operation, fields) in enumerate(zip(operations, written, strict=True)):
+        if isinstance(operation, ServiceBond):
+            await _confirm_bond_calendar(client, operation)
         if not isinstance(operation, _Dated):
             continue
         subject = operation.id if isinstance(operation, AgreeRepoTerms) else _assets(operation)[0][:_INSTRUMENT_BYTES]
@@ -46,6 +52,16 @@ async def with_register_calendars(
             done[at] = operation = replace(operation, calendar=calendar)
         chosen.setdefault(subject, operation.calendar)
     return done
+
+
+async def _confirm_bond_calendar(client: Client, bond: ServiceBond) -> None:
+    """A bond's calendar is one of its signed terms, so it gets no default. The ledger refuses malformed terms."""
+    with suppress(PeerFault):
+        match decode(bond.terms, limit_bytes=len(bond.terms), what="terms"):
+            case (_, tuple(terms)) if all(each[:1] != ("calendar",) for each in terms if isinstance(each, tuple)):
+                if name := await _fetch_calendar(client, [bond.asset]):
+                    risk = "the terms name no calendar, so the bond's record dates would end at midnight UTC"
+                    confirm_risk(risk, f'Add its register\'s calendar to the terms: "calendar": "{name}"')
 
 
 def _assets(operation: _Dated) -> Sequence[bytes]:
