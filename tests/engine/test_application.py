@@ -14,6 +14,7 @@ def output_of(*arguments):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("retired_rules_everywhere")  # The small node runs the first rules version.
 def test_four_nodes_replicate_another_application_and_never_load_the_market(tmp_path):
     lines = output_of("-m", "tests.engine.counter", tmp_path).splitlines()
     assert lines == ["unknown_query", "3 3 3 3 ", "unknown_query", "6 6 6 6 ", "[]"]
