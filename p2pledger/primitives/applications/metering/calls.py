@@ -36,6 +36,8 @@ CALL_STEPS: Final = 30
 _ITEM_STEPS: Final = 8
 COMPARISON_STEPS: Final = 10_000
 """The limit of one run of a method such as ``__eq__``."""
+_MIN_COMPARISON_STEPS: Final = 200
+"""That limit falls to this one as the calling method uses up its own steps."""
 _SELF_METERED: Final = ("p2pledger.", "p2pledger_")
 """The beginnings of the names of the ledger's modules, and of an application's."""
 _PYTHON_FUNCTIONS: Final = (FunctionType, MethodType)
@@ -357,18 +359,21 @@ class _ChargedFormatter(string.Formatter):
 
 
 def uncounted(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Give each run of a function ``COMPARISON_STEPS`` of its own.
+    """Give each run of a function steps of its own.
 
     How often a set or a sort compares its items depends on the hash seed and on the version of Python. So the
-    operation pays by its size instead.
+    operation pays by its size instead. A limit on the sum of the runs would end a call on some validators only, so the
+    limit of each run falls as the counted steps grow. That of ``__del__`` stays, since it can run at any time.
     """
+    is_finalizer = getattr(function, "__name__", "") == "__del__"
 
     @functools.wraps(function)
     def run(*arguments: Any, **options: Any) -> Any:
         if (meter := active_meter()) is None or meter.is_comparing or meter.left < 0:
             return function(*arguments, **options)
         left = meter.left
-        meter.left, meter.is_comparing = COMPARISON_STEPS, True
+        steps = COMPARISON_STEPS if is_finalizer else _MIN_COMPARISON_STEPS * meter.limit // max(meter.spent, 1)
+        meter.left, meter.is_comparing = min(steps, COMPARISON_STEPS), True
         try:
             return function(*arguments, **options)
         finally:

@@ -80,6 +80,19 @@ class Shelf:
         return False
 
 
+class Heavy:
+    # Each of its methods takes about 6,000 steps.
+
+    def __hash__(self):
+        return sum(range(6_000))
+
+    def __eq__(self, other):
+        return sum(range(6_000)) < 0
+
+    def __len__(self):
+        return sum(range(6_000)) % 7
+
+
 class Tier(enum.StrEnum):
     GOLD = "gold"
 
@@ -187,6 +200,8 @@ ORDINARY = [
     "return list(itertools.chain.from_iterable(range(each) for each in range(4)))",
     "return [type({1}) is set, type(frozenset()) in (list, frozenset), list(type({1})('a')), type(n) is int]",
     "teams = [Tags()]\nnext(iter(teams)).add(1)\nmin(teams, key=len).add(2)\nmax(*teams, Tags(), key=len).add(3)\nteams.insert(0, teams[0])\nreturn [len(teams[1]), teams[0] is teams[1], type(teams[0]) is Tags, type(Seats('ab')) is Seats]",
+    "return [Heavy() == Heavy(), len({Heavy()}), bool(Heavy())]",
+    "return sum(Ranked(each) in {Ranked(7)} for each in range(1_000))",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
 ]
 """Each gives the same result with and without metering."""
@@ -262,6 +277,10 @@ ENDLESS = [
     "re.search('.*.*.*x', 'a' * 9_000)",
     "re.match('(?=(a*)*b)', 'a' * 60)",
     "def rows(ring):\n    try:\n        yield\n    finally:\n        while True: pass\nring = []\nring.append(rows(ring))\nnext(ring[0])",
+    "heavy = Heavy()\nfor _ in range(5_000): heavy == 1",
+    "heavy = Heavy()\nfor _ in range(5_000): heavy in CACHE",
+    "heavy = Heavy()\nfor _ in range(5_000): not heavy",
+    "1 in [Heavy()] * 10_000",
     "class Slow:\n    def __eq__(self, other):\n        while True: pass\nSlow() == 1",
 ]
 """With a large ``n``, each would take minutes, or all the memory."""
