@@ -10,6 +10,7 @@ does not matter whether a version of Python has written a function in C.
 from __future__ import annotations
 
 import functools
+import operator
 import re
 import string
 from collections import deque
@@ -139,6 +140,8 @@ def guard_call(function: Any) -> Any:
     meter = active_meter()
     if name == "builtins.breakpoint" and WATCHDOGS:
         return lambda *_, **__: None
+    if function is len and meter:
+        return _count_length
     if name in _FREE or (meter is None and not _needs_guard_outside_run(receiver, name)):
         return function
     if name in _CONSTANT_METHODS and isinstance(receiver, _CONTAINERS) and not isinstance(receiver, SETS):
@@ -146,6 +149,16 @@ def guard_call(function: Any) -> Any:
             meter.require_unsealed(receiver)
         return function
     return functools.partial(_call, function, receiver, name)
+
+
+def _count_length(value: Any, /) -> int:
+    """Stand in for ``len``. It runs ``__len__`` once in every Python, so that run has the method's steps."""
+    method: Any = getattr(type(value), "__len__", None)
+    if type(method) is not FunctionType or method.__globals__ is not globals():  # It is no wrapper of ``uncounted``.
+        return len(value)
+    if (length := operator.index(method.__wrapped__(value))) < 0:  # type: ignore[attr-defined]
+        raise ValueError("__len__() should return >= 0")
+    return length
 
 
 def _needs_guard_outside_run(receiver: Any, name: str) -> bool:

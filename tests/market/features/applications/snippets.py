@@ -202,6 +202,7 @@ ORDINARY = [
     "teams = [Tags()]\nnext(iter(teams)).add(1)\nmin(teams, key=len).add(2)\nmax(*teams, Tags(), key=len).add(3)\nteams.insert(0, teams[0])\nreturn [len(teams[1]), teams[0] is teams[1], type(teams[0]) is Tags, type(Seats('ab')) is Seats]",
     "return [Heavy() == Heavy(), len({Heavy()}), bool(Heavy())]",
     "return sum(Ranked(each) in {Ranked(7)} for each in range(1_000))",
+    "class Seated:\n    def __len__(self):\n        return sum(seat in ctx.store for seat in range(3 * n))\nreturn [len(Seated()), list(map(len, [Shelf(), 'ab']))]",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
 ]
 """Each gives the same result with and without metering."""
@@ -280,6 +281,7 @@ ENDLESS = [
     "heavy = Heavy()\nfor _ in range(5_000): heavy == 1",
     "heavy = Heavy()\nfor _ in range(5_000): heavy in CACHE",
     "heavy = Heavy()\nfor _ in range(5_000): not heavy",
+    "for _ in range(50): len(Heavy())",
     "1 in [Heavy()] * 10_000",
     "class Slow:\n    def __eq__(self, other):\n        while True: pass\nSlow() == 1",
 ]
