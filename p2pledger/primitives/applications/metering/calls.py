@@ -83,6 +83,18 @@ _CALLBACK_POSITIONS: Final = {
     **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
     **dict.fromkeys(_names(itertools="accumulate groupby"), 1),
 }
+_TAKING_KEYS: Final = _names(
+    builtins="max min sorted",
+    bisect="insort_left insort_right",
+    heapq="merge nlargest nsmallest",
+    itertools="groupby",
+) | {"sort"}
+_CALLBACK_KEYWORDS: Final = {
+    **dict.fromkeys(_TAKING_KEYS, "key"),
+    "itertools.accumulate": "func",
+    "json.dumps": "default",
+}
+"""Any other function may keep such an argument as a value, as ``dict`` does."""
 _TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
 _NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES, "functools.cmp_to_key"} | _names(
     builtins="frozenset set"
@@ -242,9 +254,8 @@ def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -
         arguments[:1] = map(uncounted, arguments[:1])
     elif (position := _CALLBACK_POSITIONS.get(name, len(arguments))) < len(arguments):
         arguments[position] = _guard_callback(arguments[position])
-    for key in "key", "func", "default":
-        if key in options and (key != "default" or name == "json.dumps"):
-            options[key] = _guard_callback(options[key])
+    if (keyword := _CALLBACK_KEYWORDS.get(name, "")) in options:
+        options[keyword] = _guard_callback(options[keyword])
 
 
 def _guard_factory(factory: object) -> object:

@@ -203,6 +203,7 @@ ORDINARY = [
     "return [Heavy() == Heavy(), len({Heavy()}), bool(Heavy())]",
     "return sum(Ranked(each) in {Ranked(7)} for each in range(1_000))",
     "class Seated:\n    def __len__(self):\n        return sum(seat in ctx.store for seat in range(3 * n))\nreturn [len(Seated()), list(map(len, [Shelf(), 'ab']))]",
+    "row = dict(key=int, func=len)\nrow.update(key=str)\nreturn [row['key'] is str, row['func'] is len, functools.partial(dict, key=int)()['key'] is int]",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
 ]
 """Each gives the same result with and without metering."""
@@ -245,6 +246,11 @@ ENDLESS = [
     "1 << n",
     "pow(7, n)",
     "list(map(pow, [7], [n]))",
+    "sorted([n], key=bytes)",
+    "[n].sort(key=bytes)",
+    "heapq.nlargest(1, [n], key=bytes)",
+    "functools.partial(max, key=bytes)([n])",
+    "list(itertools.accumulate([7, n], func=pow))",
     "x = 3\nfor _ in range(60): x *= x",
     "x = 'ab'\nfor _ in range(60): x += x",
     "x = [1]\nfor _ in range(60): x.extend(x)",
