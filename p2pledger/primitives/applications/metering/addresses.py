@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 from functools import partial
 from types import BuiltinMethodType, CoroutineType, FunctionType, GeneratorType, MethodType
 from typing import Any, Final
 
 _SHOWING_ADDRESSES: Final = frozenset(
-    {BuiltinMethodType, CoroutineType, FunctionType, GeneratorType, MethodType, partial}
+    {BuiltinMethodType, CoroutineType, FunctionType, GeneratorType, MethodType, memoryview, partial}
+    | {type(hashlib.sha256()), type(hashlib.shake_128())}
 )
 _DEFAULTS: Final = (object.__repr__, object.__str__, object.__format__)
 

@@ -259,7 +259,7 @@ def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -
 
 
 def _guard_factory(factory: object) -> object:
-    if not isinstance(factory, type):
+    if not isinstance(factory, type) or factory is Random:
         return _guard_callback(factory)
     return SortedSet if factory is set else SortedFrozenSet if factory is frozenset else factory
 
