@@ -506,6 +506,8 @@ def _execute_one(
         reason, at, rule = faults.contain(error, signed, block)
     if reason is Reason.BLOCK_FULL or books.is_deferred:
         return refused(Reason.BLOCK_FULL, at)
+    if reason is Reason.APPLICATION_MIGRATING and at == 0:  # Nothing has run, and the caller has to send it again.
+        fee = 0
     runs = runs_in(books.report_entries, has_failed=reason is not Reason.OK) if gas else ()
     if reason is not Reason.OK:
         books = Books(state)

@@ -8,6 +8,8 @@ import pytest
 from p2pledger import P2PLedgerError, Refused
 from p2pledger.engine.directory.applications import allow_applications, read_application
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.parameters_in_force import KEYS
+from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.conditions.applications import python_history, upgrade_phase
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.features.applications import upgrades
@@ -127,6 +129,28 @@ def test_a_call_that_a_migration_refuses_keeps_its_idempotency_key(meters, tmp_p
     assert send(1) == "application_migrating"
     run_to_end(meters)
     assert send(2) == "ok"
+
+
+def test_a_call_that_a_migration_refuses_pays_no_fee_unless_other_operations_have_run(meters, tmp_path):
+    alice, salts = meters.account("alice"), count()
+    call = SignedTransaction.decode(meters.sign_call("plan", by="alice", label="x", in_ms=1)).transaction
+    transfer = SignedTransaction.decode(meters.transfer("alice", "bob", CASH, 1)).transaction
+
+    def send(operations):
+        unsigned = replace(call, salt=next(salts).to_bytes(16), operations=operations, max_fee=6)
+        [receipt] = meters.execute(meters.build([unsigned.sign([meters.keypair("alice")])])).receipts()
+        return receipt.reason.title, Books(meters.state).native_balance(alice)
+
+    begin_upgrade(meters, tmp_path)
+    with meters.state.branch() as branch:
+        branch.put(Table.PARAMETERS, KEYS["least_fee"], ParameterRow(3).encode())
+        (books := Books(branch)).put_native_balance(alice, 100)
+        books.post(branch)
+        meters._replace_state(branch.commit())
+    assert send(call.operations) == ("application_migrating", 100)
+    assert send((*transfer.operations, *call.operations)) == ("application_migrating", 94)
+    run_to_end(meters)
+    assert send(call.operations) == ("ok", 91)
 
 
 @pytest.mark.parametrize(("line", "last"), [("pass", {"kwh": 29}), ("assert reading < 25", 29)])
