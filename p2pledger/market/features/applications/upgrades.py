@@ -178,11 +178,13 @@ def _end_migration(books: Books, block: BlockContext, row: UpgradeRow) -> None:
 def _finish(books: Books, block: BlockContext, row: UpgradeRow) -> int:
     if held := next(books.rows(HeldWakeUp), None):
         books.put(HeldWakeUp, held[0], None)
-        reference = held[1].reference
+        reference, due_ms = held[1].reference, 0
         if call := books.row(ScheduledCall, ScheduledCall.key(reference)):
             # It runs before the next step, as a task of its own. So a closed register postpones nothing else.
-            schedule(books, call.time_ms or block.time_ms, DueKind.WAKE_APPLICATION, reference)
-        _continue(books, block.time_ms, replace(row, cursor=reference))
+            due_ms = call.time_ms or block.time_ms
+            schedule(books, due_ms, DueKind.WAKE_APPLICATION, reference)
+        # The next step precedes later wake-ups. Otherwise they would be held too, and the upgrade might never end.
+        _continue(books, due_ms, replace(row, cursor=reference))
         return 1
     if page := _take_saved_values(books):
         _continue(books, block.time_ms + 1, row)

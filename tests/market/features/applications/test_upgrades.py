@@ -165,6 +165,31 @@ def test_wake_ups_wait_for_the_end_of_a_migration_and_keep_their_order(meters, t
     assert [each.fields for each in rings] == [{"label": label, "last": last} for label in ("first", "second", "third")]
 
 
+TICKING = """
+    @transaction
+    def start(self, ctx: Context) -> None:
+        for _ in range(6):
+            ctx.wake_at(0, "tick")
+
+    @scheduled
+    def tick(self, ctx: Context) -> None:
+        ctx.wake_at(0, "tick")
+"""
+
+
+def test_an_upgrade_ends_although_wake_ups_fall_due_faster_than_they_run(tmp_path):
+    application = write(tmp_path / "a.py", METERS + TICKING)
+    busy = Sandbox(["alice"], application=application, overrides={"due_per_block": 4}, check_determinism=False)
+    busy.call("start", by="alice")
+    code = read_application(write(tmp_path / "b.py", METERS + TICKING + MIGRATION % "pass"))
+    allow_applications(busy.genesis, code)
+    assert enact(busy, UpgradeApplication(code.name, code.digest)) is None
+    for _ in range(60):
+        busy.execute(busy.build())
+        assert list(check_application(busy.state)) == []
+    assert upgrade_phase(Books(busy.state)) == "upgraded"
+
+
 def set_closure(sandbox, closure):
     with sandbox.state.branch() as branch:
         put_closure(books := Books(branch), asset_id(CASH), closure)
