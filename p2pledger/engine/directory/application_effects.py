@@ -42,7 +42,8 @@ _EFFECTS: Final = (
         "the environment and the process differ between validators",
         "Put a setting into a module, or into ctx.store",
         "ctypes dotenv gc getpass locale os platform pydantic_settings resource signal sys.argv sys.executable "
-        "sys.getrefcount sys.getsizeof sys.platform sys.set_int_max_str_digits sys.setrecursionlimit sys.stdin",
+        "sys.getrefcount sys.getsizeof sys.platform sys.set_int_max_str_digits sys.setrecursionlimit sys.stdin "
+        "time.altzone time.daylight time.timezone time.tzname",
     ),
     _Effect(
         "starts or waits for other work",

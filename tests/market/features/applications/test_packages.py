@@ -91,6 +91,7 @@ def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
         ("import configparser\nSETTINGS = configparser.ConfigParser()", "reads a file"),
         ("import os\nFEE = int(os.environ.get('FEE', 5))", "machine, with os.environ.get"),
         ("from os import environ as settings\ndef fee(): return settings['FEE']", "machine, with os.environ"),
+        ("import time\ndef offset(): return time.timezone", "machine, with time.timezone"),
         ("from os import *", "machine, with os.*"),
         ("def end():\n    import os\n    os._exit(1)", "machine, with os._exit in line 6"),
         ("import threading\nLOCK = threading.Lock()", "other work, with threading.Lock"),
