@@ -176,7 +176,7 @@ def test_no_block_that_waits_through_an_outage_is_missed(cluster, monkeypatch, s
                         payments.append(threads.submit(payer.transfer, name, *PAYMENT[1:], reference=f"from {name}"))
                         assert event.wait(10)
                     await trio.sleep(margin_s + 0.1)
-                    assert bool(payee.client.inner.seen_height) == has_read
+                    assert bool(payee.client.seen_height) == has_read
                     events = payee.events("broker-2", after="now", until="now")
                 finally:
                     threads.submit(finish, payments).result()
