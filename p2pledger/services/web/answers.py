@@ -179,7 +179,7 @@ class _Reader:
         return self._required_height
 
     def reach(self, height: int) -> None:
-        """Make the next ``context`` wait for this height."""
+        """Make the next read wait for this height."""
         self._min_height = max(self._min_height, height)
 
     async def read_state(self, do: Callable[[ReadContext], Any]) -> Any:
