@@ -10,10 +10,11 @@ EXAMPLES = sorted(REPOSITORY.glob("examples/*.py"))
 def assert_runs(python, example, folder, environment):
     """It ends by itself with exit code 0, prints a result and no warning, and leaves no file."""
     folder.mkdir()
+    fonts = Path.home() / ".cache/matplotlib"  # Its own cache is no file of the example's.
     done = subprocess.run(
         [python, example],
         cwd=folder,
-        env={**environment, "HOME": str(folder), "TMPDIR": str(folder)},
+        env={**environment, "HOME": str(folder), "TMPDIR": str(folder), "MPLCONFIGDIR": str(fonts)},
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

@@ -112,7 +112,7 @@ def test_it_starts_from_the_values_in_force_and_its_proposal_applies_the_gain(tu
         for words in proposal, ("network", "proposal", "vote", next(numbers), "yes", "--by", "CCDC", "-d", "ours"):
             done = p2pledger(*words)
             assert done.code == 0, done.talk
-        assert p2pledger("network", "proposal", "show", words[2], "--wait", "-d", "ours").code == 0
+        assert p2pledger("network", "proposal", "show", words[3], "--wait", "-d", "ours").code == 0
 
     numbers = iter((1, 2))
     Path("links.toml").write_text("[network]\nlatency_ms = 7\n")

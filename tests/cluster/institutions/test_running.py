@@ -189,7 +189,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
 
     with socket.create_connection(host_and_port(market.set(name)["metrics"])) as rude:
         rude.sendall(b"\x16\x03 no HTTP\r\n\r\n")
-        assert rude.recv(1) == b""
+        assert rude.recv(12) == b"HTTP/1.1 400"
     assert (get(market, name, "/")[0], get(market, name, "/health", "POST")[0]) == (404, 405)
     families = text_string_to_metric_families(get(market, name, "/metrics")[1])
     samples = {sample.name: sample for family in families for sample in family.samples if sample.value}
