@@ -41,6 +41,48 @@ _choice = os.environ.get("P2PLEDGER_CORE", "")
 if _choice not in CHOICES:
     raise ImportError(f"P2PLEDGER_CORE must be one of {', '.join(CHOICES[1:])} or unset, not {_choice!r}")
 
+__all__ = [
+    "Branch",
+    "BranchInUse",
+    "Columns",
+    "Flags",
+    "Limits",
+    "MalformedBytes",
+    "StateReleased",
+    "Transcript",
+    "Verdict",
+    "Version",
+    "compiled",
+    "decode_value",
+    "description",
+    "empty_state",
+    "encode_batch",
+    "encode_value",
+    "keccak256",
+    "level",
+    "levels",
+    "merkle_proof",
+    "merkle_root",
+    "merkle_verify",
+    "pow_search",
+    "receipts_root",
+    "ristretto_valid",
+    "run_program",
+    "scan_batch",
+    "scan_transactions",
+    "set_level",
+    "sha256_many",
+    "sha512_many",
+    "state_verify",
+    "validate",
+    "verify_all",
+    "verify_batch",
+    "verify_columns",
+    "verify_proofs",
+    "verify_zip215",
+]
+"""The names that the manual documents."""
+
 compiled: bool
 """True if the compiled core runs."""
 

@@ -43,7 +43,7 @@ def test_only_public_modules_list_their_exports() -> None:
         for path in PACKAGE.rglob("*.py")
         if re.search(r"^__all__\b", path.read_text(encoding="utf-8"), re.MULTILINE)
     }
-    others = {"p2pledger", "p2pledger.aio", "p2pledger.sync"}
+    others = {"p2pledger", "p2pledger.aio", "p2pledger.sync", "p2pledger.core"}
     assert listing == {*PUBLIC_MODULES, *others}
 
 
