@@ -208,36 +208,38 @@ def find(
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
-    from p2pledger.client.api.sending.idempotency import fetch_key_uses, outcomes_of
+    from p2pledger.client.api.outcomes import Outcome
+    from p2pledger.client.api.sending.idempotency import find_outcomes
+    from p2pledger.client.api.sending.key_routes import fetch_key_holder
     from p2pledger.primitives.responses.approvals import ApprovalSteps
-    from p2pledger.primitives.responses.idempotency import KeyUses
+    from p2pledger.primitives.responses.idempotency import KeyHolder
 
     remote = RemoteNetwork(common.directory)
     account, reader = remote.consortium.account(who), remote.member_if_local(who)
 
-    async def run() -> tuple[KeyUses, str]:
+    async def run() -> tuple[list[Outcome], KeyHolder, str]:
         async with remote.connect(reader, common.node) as client:
             at_ms, _ = await client.signing_clock.signing_times()
-            uses = await fetch_key_uses(client, account, key, at_ms)
-            if not uses.held_by_request:
-                return uses, ""
-            answer = await client.view(ApprovalSteps, "approval", bytes.fromhex(uses.held_by_request), b"")
-            return uses, answer.statement.request.status
+            found = await find_outcomes(client, account, key, at_ms)
+            holder = await fetch_key_holder(client, account, key)
+            if not holder.request:
+                return found, holder, ""
+            answer = await client.view(ApprovalSteps, "approval", bytes.fromhex(holder.request), b"")
+            return found, holder, answer.statement.request.status
 
-    uses, status = trio.run(run)
-    found = outcomes_of(uses)
+    found, holder, status = trio.run(run)
     if common.as_json:
         lines = [{"id": x.id.hex(), "height": x.height, "time_ms": x.time_ms, "objects": x.objects} for x in found]
-        held = {"held_by_draft": uses.held_by_draft, "held_by_request": uses.held_by_request}
+        held = {"held_by_draft": holder.draft, "held_by_request": holder.request}
         emit("p2pledger.tx_find/1", {"outcomes": lines, **held, "request_status": status})
     else:
         texts = [f"final at height {x.height}  {x.id.hex()}" + (x.made and f"\nmade  {x.made}") for x in found]
-        if uses.held_by_draft:
-            texts.append(f"final as a draft  {uses.held_by_draft}")
-        if uses.held_by_request:
-            texts.append(f"{status} as an approval request  {uses.held_by_request}")
+        if holder.draft:
+            texts.append(f"final as a draft  {holder.draft}")
+        if holder.request:
+            texts.append(f"{status} as an approval request  {holder.request}")
         print("\n".join(texts) or "unknown: it may be pending, refused, never sent, or expired")
-    if not (found or uses.held_by_draft or status == "executed"):
+    if not (found or holder.draft or status == "executed"):
         raise SystemExit(1)
 
 

@@ -49,12 +49,16 @@ from p2pledger.client.api.reading.shared_reads import ReadAhead, ReadRequest
 from p2pledger.client.api.sending.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.sending.idempotency import (
     content_digest,
-    fetch_key_uses,
     find_first_of_call,
-    outcomes_of,
+    find_outcomes,
     request_digest,
 )
-from p2pledger.client.api.sending.key_routes import find_conflicts, may_have_unheld_keys, require_not_held
+from p2pledger.client.api.sending.key_routes import (
+    fetch_key_holder,
+    find_conflicts,
+    may_have_unheld_keys,
+    require_not_held,
+)
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -357,9 +361,9 @@ class LedgerBase:
         """
         account = await self._resolve_party(who)
         at_ms, _ = await self._read_with_retry(self.client.signing_clock.signing_times)
-        uses = await self._read_with_retry(partial(fetch_key_uses, self.client, account, once, at_ms))
-        require_not_held(once, uses)
-        return next(iter(outcomes_of(uses)), None)
+        outcomes = await self._read_with_retry(partial(find_outcomes, self.client, account, once, at_ms))
+        require_not_held(once, await self._read_with_retry(partial(fetch_key_holder, self.client, account, once)))
+        return next(iter(outcomes), None)
 
     async def _prepare_plain(
         self,

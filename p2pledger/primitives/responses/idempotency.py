@@ -1,4 +1,4 @@
-"""The response of the view ``key_uses``."""
+"""The responses of the views ``key_uses`` and ``key_holder``."""
 
 from __future__ import annotations
 
@@ -25,11 +25,19 @@ class KeyUse:
 class KeyUses:
     """The recent uses of an idempotency key, the earliest first. Without a line the outcome is unknown, not unpaid.
 
-    ``is_enforced`` is false before rules version 7. ``held_by_draft`` is the transaction of a settled draft that has
-    used the key, and ``held_by_request`` the approval request that has it. Both are in hexadecimal, or empty.
+    ``is_enforced`` is false before rules version 7.
     """
 
     is_enforced: bool
     lines: tuple[KeyUse, ...]
-    held_by_draft: str = ""
-    held_by_request: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyHolder:
+    """The transaction of a settled draft that has used an idempotency key, or the approval request that has it.
+
+    Both are in hexadecimal, or empty.
+    """
+
+    draft: str
+    request: str

@@ -25,7 +25,7 @@ from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.applications import Rejection, rejection_of
-from p2pledger.primitives.responses.idempotency import KeyUses
+from p2pledger.primitives.responses.idempotency import KeyHolder, KeyUse, KeyUses
 from p2pledger.primitives.schema.field_types import Account, Digest
 from p2pledger.primitives.schema.schemas import Operation, operation_name, within
 from p2pledger.services.web.read_context import ReadContext
@@ -242,13 +242,28 @@ def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[Oper
     return tuple(lines)
 
 
-def once(context: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyUses:
+@dataclass(frozen=True, slots=True)
+class KeyAnswer:
+    """The recent uses of an idempotency key, the earliest first. ``is_enforced`` is false before rules version 7.
+
+    ``held_by_draft`` is the transaction of a settled draft that has used the key, and ``held_by_request`` the approval
+    request that has it. Both are in hexadecimal, or empty.
+    """
+
+    is_enforced: bool
+    lines: tuple[KeyUse, ...]
+    held_by_draft: str
+    held_by_request: str
+
+
+def once(context: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyAnswer:
     """The recent successes of a fee payer with an idempotency key. No line means unknown, never unpaid."""
     at_ms = context.time_ms
     if context.height >= context.past.index.height:  # The last block of an idle network can be weeks old.
         at_ms = time.time_ns() // 1_000_000 + clocks_ahead_ms(context.directory)
     found: KeyUses = context.view("live_key_uses", at_ms, account, key_digest(key), b"", b"", b"")
-    return found
+    holder: KeyHolder = context.view("key_holder", account, key_digest(key))
+    return KeyAnswer(found.is_enforced, found.lines, holder.draft, holder.request)
 
 
 def transaction(context: ReadContext, id: Digest) -> TransactionAnswer:

@@ -275,6 +275,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "obligations": (ALICE, b""),
         "negotiations": (ALICE, b""),
         "live_key_uses": (1, ALICE, bytes(16), b"", b"", b""),
+        "key_holder": (ALICE, bytes(16)),
         "key_uses": (ALICE, bytes(16), b"", b"", b""),
         "channels": (ALICE,),  # test_channels.py asks as a member and as a stranger
         "subscriptions": (b"", ALICE, b""),

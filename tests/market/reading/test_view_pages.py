@@ -46,7 +46,7 @@ TWINS = {name: paged for name in VIEWS if (paged := f"{name.removesuffix('_with_
 SINGLE = {
     "one record": "contract contract_texts "
     "contract_with_progress forecast instruction instruction_reasons posted_draft proposal "
-    "instruction_charges former_keys hash_lock_conditions "
+    "instruction_charges former_keys key_holder hash_lock_conditions "
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
     "one payment, by at most 192 offers": "route",
     "the instructions in the question": "instruction_entries",

@@ -93,17 +93,8 @@ def attach_key(
 
 async def find_outcomes(client: SharedReads, account: bytes, key: str, at_ms: int = 0) -> list[Outcome]:
     """Return an account's successes with an idempotency key that have not expired at ``at_ms``, the earliest first."""
-    return outcomes_of(await fetch_key_uses(client, account, key, at_ms))
-
-
-async def fetch_key_uses(client: SharedReads, account: bytes, key: str, at_ms: int) -> KeyUses:
-    """Return the direct calls, the draft or the approval request with an account's idempotency key."""
     require_key(key)
     [(_, uses)] = await _read_uses(client, [_query(account, Once(key_digest(key), b"", b"", earliest_ms=at_ms))])
-    return uses
-
-
-def outcomes_of(uses: KeyUses) -> list[Outcome]:
     return [_to_outcome(line, is_repeat=False) for line in uses.lines]
 
 

@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Final
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.idempotency import find_outcomes
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList
-from p2pledger.primitives.responses.idempotency import KeyUses
+from p2pledger.primitives.responses.idempotency import KeyHolder
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -69,12 +70,19 @@ async def require_not_sent(client: Client, account: bytes, key: str) -> None:
         raise _other_route_error(key, f"transaction {first.id.hex()}, which has settled")
 
 
-def require_not_held(key: str, uses: KeyUses) -> None:
+async def fetch_key_holder(client: Client, account: bytes, key: str) -> KeyHolder:
+    """Return the draft or the approval request that holds a key. Before rules version 10 none does."""
+    if not await client.signing_clock.is_in_force(Gate.HELD_KEYS):
+        return KeyHolder("", "")
+    return (await client.view(KeyHolder, "key_holder", account, key_digest(key))).statement
+
+
+def require_not_held(key: str, holder: KeyHolder) -> None:
     """Raise InvalidInput ``other_route`` if a draft or an approval request has a key."""
-    if uses.held_by_draft:
-        raise _other_route_error(key, f"a draft, which has settled as transaction {uses.held_by_draft}")
-    if uses.held_by_request:
-        raise _other_route_error(key, f"the approval request {uses.held_by_request}")
+    if holder.draft:
+        raise _other_route_error(key, f"a draft, which has settled as transaction {holder.draft}")
+    if holder.request:
+        raise _other_route_error(key, f"the approval request {holder.request}")
 
 
 def _other_route_error(key: str, use: str) -> InvalidInput:

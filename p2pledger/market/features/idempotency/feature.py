@@ -6,7 +6,7 @@ from typing import Final
 
 from p2pledger.market.feature import Feature, NotApplicable, View
 from p2pledger.market.features.idempotency.rules import HeldKey, KeyPeriod, UsedContent, UsedKey
-from p2pledger.market.features.idempotency.views import key_uses, live_key_uses
+from p2pledger.market.features.idempotency.views import key_holder, key_uses, live_key_uses
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.schema.fields import Account, Blob, TimeMs
 
@@ -22,6 +22,7 @@ IDEMPOTENCY: Final = Feature(
     views=(
         View("key_uses", key_uses, _LOOKUP, Visibility.OWN),
         View("live_key_uses", live_key_uses, (TimeMs("time_ms"), *_LOOKUP), Visibility.OWN),
+        View("key_holder", key_holder, _LOOKUP[:2], Visibility.OWN),
     ),
     indexes=(),
     invariants=(),

@@ -18,8 +18,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
+from p2pledger.primitives.responses.idempotency import KeyHolder, KeyUse, KeyUses
 
 _MAX_ACCOUNTS: Final = 16
 """How many accounts with the same key are searched for each period, if the caller does not know the fee payer."""
@@ -37,6 +36,15 @@ def key_uses(read: Reading, fields: Fields) -> KeyUses:
 def live_key_uses(read: Reading, fields: Fields) -> KeyUses:
     """Like ``key_uses``, without the uses that have expired for a transaction signed at ``time_ms``."""
     return _find_uses(read, fields, fields.integer("time_ms"))
+
+
+def key_holder(read: Reading, fields: Fields) -> KeyHolder:
+    """The draft or the approval request that holds an account's idempotency key, given as its digest."""
+    account, key = fields.binary("account", 32), fields.binary("key", most=DIGEST_BYTES).ljust(DIGEST_BYTES, b"\0")
+    read.scope.require("the idempotency keys of", [account])
+    if not (held := read.books.row(HeldKey, HeldKey.key_of(read.books, account, key))):
+        return KeyHolder("", "")
+    return KeyHolder("", held.holder.hex()) if held.is_request else KeyHolder(held.holder.hex(), "")
 
 
 def _find_uses(read: Reading, fields: Fields, at_ms: int) -> KeyUses:
@@ -57,12 +65,7 @@ def _find_uses(read: Reading, fields: Fields, at_ms: int) -> KeyUses:
         for payer, row in found
         if row.transaction == named or read.scope.may_read(payer)
     ]
-    uses = KeyUses(read.block.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
-    if request or not (held := read.books.row(HeldKey, HeldKey.key_of(read.books, account, key))):
-        return uses
-    if held.is_request:
-        return replace(uses, held_by_request=held.holder.hex())
-    return replace(uses, held_by_draft=held.holder.hex())
+    return KeyUses(read.block.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
 
 
 def _live_uses(read: Reading, at_ms: int, *prefix: bytes) -> list[UsedKey]:

@@ -75,6 +75,8 @@ def arguments_of(name, own):
     numbers = {"skip", "amount", "cycle", "removed", "number", "levels", "first", "day", "time_ms", "valid_until"}
     if name == "live_key_uses":
         return 1, DAVE, bytes(16), b"", b"", b""
+    if name == "key_holder":
+        return DAVE, bytes(16)
     if name == "key_uses":
         return DAVE, bytes(16), b"", b"", b""
     known |= {"only": "", "instructions": (own,), "records": (own,), "identifiers": (DAVE, BOND)}
