@@ -81,12 +81,14 @@ class TrialRefusal(NamedTuple):
     """The reason code and the text with which a node refuses a transaction that it has tried, and a log's traceback.
 
     The refusal does not count while a pending transaction names the account ``signer``. Without one, it always counts.
+    ``method`` is the application's method that has run, if any.
     """
 
     code: int
     rule: str
     traceback: str = ""
     signer: bytes = b""
+    method: str = ""
 
 
 class FinalState(Protocol):

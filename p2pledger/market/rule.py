@@ -13,6 +13,7 @@ from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.gas import GasBudget
 from p2pledger.market.steps import StepBudget
+from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
@@ -106,6 +107,7 @@ class BlockContext:
     """The exceptions that the application's methods have raised, for the node's log."""
     application_writes: list[int] = field(default_factory=list, compare=False, repr=False)
     """The sizes of the values that the application has written, by which the node limits its queues."""
+    application_usage: Usage = field(default_factory=Usage, compare=False, repr=False)
 
     @property
     def as_of_ms(self) -> int:

@@ -10,6 +10,7 @@ from typing import Final, Protocol
 
 from p2pledger import core
 from p2pledger.engine.ledger.receipts import Receipt
+from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.deferred import dataclass
 
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
@@ -120,6 +121,8 @@ class Outcome:
     """
     application_bytes: int = 0
     """The size of the values that the application has written. A short call can write a megabyte."""
+    application_usage: Usage | None = field(default=None, compare=False)
+    """The runs of the application's methods, if there is an application. Their times differ between nodes."""
 
     def __len__(self) -> int:
         """The number of transactions."""

@@ -17,6 +17,7 @@ from p2pledger.engine.network.queries import NodeStatus
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.obstacles import Obstacles
 from p2pledger.engine.node.rules import RulesVersions
+from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -82,6 +83,8 @@ class ReadOnlyNode(Protocol):
     def leader_reports(self) -> Mapping[bytes, LeaderReport]: ...
     @property
     def faults_contained(self) -> int: ...
+    @property
+    def application_usage(self) -> Usage: ...
     @property
     def inline_us(self) -> int: ...
     @property

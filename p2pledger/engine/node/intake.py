@@ -348,7 +348,7 @@ class Intake:
 
         def on_tried(result: tuple[CheckedTransactions, Refusals]) -> None:
             checked, refusals = result
-            trials.log_failure(refusals)
+            trials.record(refusals)
             self._out.extend(self.submissions.admit(handed_in, checked, self._chain.root, self._out.now_ms, refusals))
             self.close_batches()
 

@@ -66,6 +66,7 @@ from p2pledger.engine.node.timers import earliest_ms
 from p2pledger.engine.node.trials import Trials
 from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
 from p2pledger.engine.node.voting import SimplexFamily
+from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -166,7 +167,8 @@ class Node:
         )
         self._validator_proofs = ValidatorProofRecorder(archive, self._family)
         urgent = self.application.urgent_operations
-        trials = Trials(self, self.application) if genesis.application else None
+        self.application_usage = Usage()
+        trials = Trials(self, self.application, self.application_usage) if genesis.application else None
         self._intake = Intake(
             self, self._family, recovery, urgent, lambda: self._proposals.size_limit.size_bytes, trials
         )
@@ -787,6 +789,8 @@ class Node:
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
                 self.out.log("error", "due_work_refused", ("height", block.height), *named)
+            if outcome.application_usage is not None:
+                self.application_usage.add_runs_of(outcome.application_usage)
             if outcome.faults:
                 self._fault_log.record(block.height, outcome.faults)
             self.out.trace_stage(Stage.EXECUTED, block.id, is_block=True)

@@ -13,6 +13,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.family import FamilyHost
 from p2pledger.engine.node.mempool import CheckedTransactions
+from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.reasons import Reason
 
 Refusals = Mapping[bytes, TrialRefusal]
@@ -27,10 +28,10 @@ _LOG_INTERVAL_MS: Final = 1_000
 
 
 class Trials:
-    """Prepares the trials of one node, and logs their exceptions."""
+    """Prepares the trials of one node, counts their refusals, and logs their exceptions."""
 
-    def __init__(self, host: FamilyHost, application: Application[Any]) -> None:
-        self._host, self._application = host, application
+    def __init__(self, host: FamilyHost, application: Application[Any], usage: Usage) -> None:
+        self._host, self._application, self._usage = host, application, usage
         self._spec = Chainspec.of(host.genesis)
         self._next_log_ms = self._busy_until_ms = 0
 
@@ -65,8 +66,12 @@ class Trials:
 
         return run
 
-    def log_failure(self, refusals: Refusals) -> None:
-        """Log the traceback of one call that has raised an exception. Any client can cause them, so most are not."""
+    def record(self, refusals: Refusals) -> None:
+        """Count the refusals, and log the traceback of one. Any client can cause them, so most are not logged."""
+        for refusal in refusals.values():
+            if refusal.method:
+                outcome = "rejected" if refusal.code == Reason.APPLICATION_REJECTED else "failed"
+                self._usage.add_trial_refusal(refusal.method, outcome)
         out = self._host.out
         if out.now_ms >= self._next_log_ms:
             if traceback := next((each.traceback for each in refusals.values() if each.traceback), ""):

@@ -46,7 +46,9 @@ def try_calls(
             receipt, rule = call_interruptibly(partial(try_transaction, state, signed, block))
         except (MemoryError, TookTooLong) as error:  # In a block, it would stop the node.
             name = type(error).__name__
-            refusals[data] = TrialRefusal(Reason.APPLICATION_FAILED, name, f"a call has raised {name}")
+            refusals[data] = TrialRefusal(
+                Reason.APPLICATION_FAILED, name, f"a call has raised {name}", b"", operations[0].method
+            )
             continue
         except NodeStopped:  # The code is missing, and the next block will say so.
             return {}
@@ -55,7 +57,10 @@ def try_calls(
         if receipt.code == Reason.APPLICATION_FAILED:
             fault = block.application_faults.pop()
             summary = truncate_rule_name(fault.summary)
-            refusals[data] = TrialRefusal(receipt.code, summary, fault.traceback, operations[0].by)
+            refusals[data] = TrialRefusal(
+                receipt.code, summary, fault.traceback, operations[0].by, operations[0].method
+            )
         elif receipt.code in TRIAL_REASONS:
-            refusals[data] = TrialRefusal(receipt.code, rule, "", operations[0].by)
+            method = operations[0].method if receipt.code == Reason.APPLICATION_REJECTED else ""
+            refusals[data] = TrialRefusal(receipt.code, rule, "", operations[0].by, method)
     return refusals

@@ -27,6 +27,7 @@ from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.state_store import StateStore
 from p2pledger.engine.storage.tables import CHAIN_FILE
+from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.chain.blocks import Header
 
 _STOP_POLL_INTERVAL_S: Final = 0.1
@@ -55,6 +56,7 @@ class Sample:
     batches_in_pieces: int = 0
     states: StateStore | None = None
     batch_file_bytes: int = 0
+    application: Usage | None = None
 
 
 def add_sample(metrics: Metrics, sample: Sample) -> None:
@@ -127,6 +129,8 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     add("received_bytes_total", "Bytes received in sessions.", stats.bytes_in)
     add("sent_bytes_total", "Bytes sent in sessions.", stats.bytes_out)
     add("commits_total", "Groups of records synced to the disk.", stats.commits)
+    if sample.application is not None:
+        _add_application(metrics, sample.application)
     sizes = {_table_labels(size, sample.row_names): size for size in sample.tables}
     add("state_rows", "Rows of the state.", {labels: size.rows for labels, size in sizes.items()})
     add(
@@ -164,6 +168,20 @@ def _add_peer_performance(metrics: Metrics, health: Health) -> None:
         for reason in SKIP_REASONS
     }
     metrics.add("peer_skipped", "1 while this node skips a validator's turns for this reason.", skipped)
+
+
+def _add_application(metrics: Metrics, usage: Usage) -> None:
+    """Add the totals by method. The reason of a rejection is no label, since it may hold a caller's data."""
+    for name, about, counts in (
+        ("application_calls_total", "Runs of each method in the blocks that it has executed.", usage.runs),
+        ("application_trial_refusals_total", "Calls that it has tried and kept out of blocks.", usage.refused_in_trial),
+    ):
+        by_label = {label_set(method=method, outcome=outcome): count for (method, outcome), count in counts.items()}
+        metrics.add(name, about, by_label)
+    steps = {label_set(method=method): steps for method, steps in usage.steps.items()}
+    metrics.add("application_steps_total", "Steps of each method in blocks.", steps)
+    seconds = {label_set(method=method): time_ns / 1e9 for method, time_ns in usage.processor_ns.items()}
+    metrics.add("application_cpu_seconds_total", "Processor time of each method in blocks.", seconds)
 
 
 def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> Labels:

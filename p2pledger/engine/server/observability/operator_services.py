@@ -185,6 +185,7 @@ class OperatorServices:
             batches_in_pieces=self._peer.dispersed_batches,
             states=self._states,
             batch_file_bytes=self._store.batch_file_bytes,
+            application=node.application_usage if node.genesis.application else None,
         )
         add_sample(metrics, sample)
         for histogram in self._latencies.histograms:

@@ -27,6 +27,7 @@ from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.modules import MODULE_PREFIX
 from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
+from p2pledger.primitives.applications.usage import read_processor_ns
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -90,7 +91,7 @@ def run(
     else:  # Half of each limit is for computation, which this version does not count.
         meter.left = meter.limit = meter.limit // 2
     refusal: Refused | None = None
-    data = b""
+    data, began_ns = b"", read_processor_ns()
     try:
         value = run_method(method, code.instance, context, arguments, meter if is_metered else None)
         if value is not None and result_bytes:
@@ -114,6 +115,8 @@ def run(
     if refusal is None and payments and (excess := unaccepted_payments(context)):
         asset, units = excess[0]
         refusal = Refused(Reason.APPLICATION_REJECTED, f"overpaid: {units} {asset_text(asset)} not accepted")
+    outcome = "ok" if refusal is None else "failed" if isinstance(refusal, MethodFailed) else "rejected"
+    block.application_usage.add_run(method.line.name, outcome, meter.spent, read_processor_ns() - began_ns)
     if refusal is None:
         return data
     if isinstance(refusal, MethodFailed):

@@ -1,0 +1,53 @@
+"""Counts the runs of an application's methods, for metrics and benchmarks. No result of a block depends on it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from time import thread_time_ns
+from typing import Final
+
+MAX_METHODS: Final = 128
+OTHER_METHODS: Final = "(other)"
+"""Stands for all methods beyond the first ``MAX_METHODS``. No method can have this name."""
+
+
+def read_processor_ns() -> int:
+    """Return the processor time that this thread has used."""
+    return thread_time_ns()
+
+
+class Usage:
+    """Totals by method. A name is always one that the code defines, and never a caller's text.
+
+    ``runs`` and ``refused_in_trial`` are keyed by method and outcome: ``ok``, ``rejected`` or ``failed``.
+    """
+
+    __slots__ = ("processor_ns", "refused_in_trial", "runs", "steps")
+
+    def __init__(self) -> None:
+        self.runs = Counter[tuple[str, str]]()
+        self.refused_in_trial = Counter[tuple[str, str]]()
+        self.steps = Counter[str]()
+        self.processor_ns = Counter[str]()
+
+    def add_run(self, method: str, outcome: str, steps: int, processor_ns: int) -> None:
+        method = self._label(method)
+        self.runs[method, outcome] += 1
+        self.steps[method] += steps
+        self.processor_ns[method] += processor_ns
+
+    def add_trial_refusal(self, method: str, outcome: str) -> None:
+        self.refused_in_trial[self._label(method), outcome] += 1
+
+    def add_runs_of(self, other: Usage) -> None:
+        for (method, outcome), count in other.runs.items():
+            self.runs[self._label(method), outcome] += count
+        for method, steps in other.steps.items():
+            self.steps[self._label(method)] += steps
+            self.processor_ns[self._label(method)] += other.processor_ns[method]
+
+    def _label(self, method: str) -> str:
+        if method not in self.steps:
+            method = method if len(self.steps) < MAX_METHODS else OTHER_METHODS
+            self.steps[method] += 0
+        return method
