@@ -5,8 +5,9 @@ from __future__ import annotations
 import decimal
 import inspect
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
+from types import MappingProxyType
 from typing import Any, ClassVar, Final, NoReturn, TypeVar
 
 from p2pledger.primitives.applications.isolation import run_isolated
@@ -29,12 +30,16 @@ class Application:
     """The base class of an application (docs/start/applications.md).
 
     A subclass marks its methods with ``transaction``, ``query``, ``scheduled`` and ``invariant``. It may define
-    ``setup(self, ctx)``, ``migrate(self, ctx)`` or ``migrate(self, ctx, after)``, and the static method
-    ``workload(random, number)``.
+    ``setup(self, ctx)``, ``migrate(self, ctx)`` or ``migrate(self, ctx, after)``, and a workload for the simulator and
+    the benchmarks: the static methods ``workload`` and ``workload_setup``, and the two attributes below.
     """
 
     replaces: ClassVar[str] = ""
     """The hash of a version that has stopped the network. This class then runs in its place, without a vote."""
+    workload_members: ClassVar[Mapping[str, Sequence[str]]] = MappingProxyType({})
+    """The roles of each member that signs the workload's calls, by its name."""
+    workload_assets: ClassVar[Mapping[str, int]] = MappingProxyType({})
+    """The decimals of each asset that the workload pays, by its name."""
 
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError(f"self.{name} cannot be set: an application keeps all its state in ctx.store")
@@ -55,14 +60,14 @@ class Reject(Exception):
 
 
 class Call:
-    """One call of a workload, with the arguments of ``Ledger.call``. The tool that runs it chooses the signer."""
+    """One call of a workload, with the arguments of ``Ledger.call``. Without ``by``, the tool chooses the signer."""
 
-    __slots__ = ("arguments", "method", "pay")
+    __slots__ = ("arguments", "by", "method", "pay")
 
     def __init__(
-        self, method: str, /, *, pay: Mapping[str, str | int | Decimal] | None = None, **arguments: object
+        self, method: str, /, *, by: str = "", pay: Mapping[str, str | int | Decimal] | None = None, **arguments: object
     ) -> None:
-        self.method, self.pay, self.arguments = method, pay, arguments
+        self.method, self.by, self.pay, self.arguments = method, by, pay, arguments
 
 
 def transaction(method: _FunctionT) -> _FunctionT:
