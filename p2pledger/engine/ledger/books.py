@@ -11,10 +11,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
+from heapq import merge
+from operator import itemgetter
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, Protocol, Self, TypeVar, cast
 
 from p2pledger import core
+from p2pledger.engine.ledger.descending import PAGE_ROWS, Page, iterate_descending
 from p2pledger.engine.ledger.tables import (
     KEY_WIDTHS,
     Account,
@@ -200,6 +203,7 @@ class Books:
         "_journal",
         "_row_cache",
         "_state",
+        "call_steps",
         "draft_poster",
         "is_closing_cycle",
         "is_deferred",
@@ -238,6 +242,8 @@ class Books:
         """The account that posted the draft which the transaction executes; empty if there is none."""
         self.notes_made = 0
         """The number of confidential notes that the transaction has created so far."""
+        self.call_steps: tuple[int, ...] = ()
+        """The steps of each call of the application that the transaction has made so far."""
 
     @accelerate("read")
     def read(self, table: Table, key: bytes) -> bytes | None:
@@ -314,6 +320,25 @@ class Books:
         for key in reversed(written):
             if (row := _entry_as_row(kind, journal[key])) is not None:
                 yield key, row
+
+    def rows_descending(
+        self, kind: type[RowT], prefix: bytes, before: bytes | None, on_read: Callable[[Page], None]
+    ) -> Iterator[tuple[bytes, RowT]]:
+        """Like ``rows``, from the greatest key below ``before`` down. ``on_read`` gets each page that it reads."""
+
+        def read(after: bytes | None) -> Page:
+            on_read(page := self._state.scan(kind.table, prefix, after, PAGE_ROWS))
+            return page
+
+        last_key = prefix.ljust(KEY_WIDTHS[kind.table], b"\xff")
+        last_key = last_key if before is None else min(last_key, before)
+        journal = self._journal.setdefault(kind.table, {})
+        written = [(key, None) for key in _keys_written(journal, prefix, None) if key <= last_key]
+        found: Iterator[tuple[bytes, bytes | None]] = iterate_descending(read, last_key)
+        for key, stored in merge(found, written, key=itemgetter(0), reverse=True) if written else found:
+            if key != before and (row := _entry_as_row(kind, journal.get(key, stored))) is not None:
+                yield key, row
+            before = key  # A row that was overwritten comes twice.
 
     def has_rows(self, kind: type[Row], prefix: bytes) -> bool:
         """Return whether a row with this prefix exists, including own writes."""

@@ -8,7 +8,7 @@ import typing
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, NoReturn, TypeVar
+from typing import Any, ClassVar, Final, Literal, NoReturn, TypeVar, overload
 
 from p2pledger.primitives.applications.isolation import run_isolated
 from p2pledger.primitives.applications.metering.meter import Meter
@@ -23,6 +23,7 @@ RESERVED_PARAMETERS: Final = ("by", "pay", "once", "timeout_s")
 """The options of a call, which share its keyword arguments. Later options begin with an underscore."""
 HOOKS: Final = ("setup", "migrate")
 _KIND_ATTRIBUTE: Final = "__p2pledger_kind__"
+_CALLER_ATTRIBUTE: Final = "__p2pledger_caller__"
 _FunctionT = TypeVar("_FunctionT", bound=Callable[..., Any])
 
 
@@ -70,14 +71,41 @@ class Call:
         self.method, self.by, self.pay, self.arguments = method, by, pay, arguments
 
 
-def transaction(method: _FunctionT) -> _FunctionT:
-    """Mark a method that clients call with a signed transaction. It may change the store."""
-    return _mark(method, "transaction")
+@overload
+def transaction(method: _FunctionT, /) -> _FunctionT: ...
+@overload
+def transaction(*, simulate: Literal["caller"]) -> Callable[[_FunctionT], _FunctionT]: ...
+def transaction(method: Any = None, /, *, simulate: str = "") -> Any:
+    """Mark a method that clients call with a signed transaction. It may change the store.
+
+    With ``simulate="caller"``, a member of a closed network may simulate its own calls. It then gets their value,
+    events and steps without paying, and without leaving a trace.
+    """
+    return _mark(method, "transaction") if method else _mark_for_caller("transaction", "simulate", simulate)
 
 
-def query(method: _FunctionT) -> _FunctionT:
-    """Mark a method that only reads. One node answers it, from its newest final state."""
-    return _mark(method, "query")
+@overload
+def query(method: _FunctionT, /) -> _FunctionT: ...
+@overload
+def query(*, access: Literal["caller"]) -> Callable[[_FunctionT], _FunctionT]: ...
+def query(method: Any = None, /, *, access: str = "") -> Any:
+    """Mark a method that only reads. One node answers it, from a final state.
+
+    With ``access="caller"``, every member of a closed network may run it. The method gets the authenticated
+    ``ctx.sender``, and must return only data that this caller may see.
+    """
+    return _mark(method, "query") if method else _mark_for_caller("query", "access", access)
+
+
+def _mark_for_caller(kind: str, option: str, value: str) -> Callable[[_FunctionT], _FunctionT]:
+    if value != "caller":
+        raise TypeError(f'write @{kind}, or @{kind}({option}="caller")')
+
+    def mark(method: _FunctionT) -> _FunctionT:
+        setattr(marked := _mark(method, kind), _CALLER_ATTRIBUTE, True)
+        return marked
+
+    return mark
 
 
 def scheduled(method: _FunctionT) -> _FunctionT:
@@ -104,6 +132,11 @@ class Method:
     line: MethodLine
     function: Callable[..., Any]
     arithmetic: decimal.Context
+
+    @property
+    def is_for_caller(self) -> bool:
+        """Whether a member of a closed network may run this query, or simulate this transaction, as itself."""
+        return hasattr(self.function, _CALLER_ATTRIBUTE)
 
 
 def run_method(
