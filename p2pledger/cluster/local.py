@@ -601,7 +601,7 @@ class Cluster:
         with trio.move_on_after(timeout_s), allow_stale():  # An old answer only prolongs the wait.
             for node in nodes:
                 async with self.connect(node=node.name, oversees=True) as client:
-                    await wait_for_ledger(client, time_ms)
+                    await wait_for_ledger(client, time_ms, has_application=self.genesis.application is not None)
             return time_ms
         what = f"the clocks are at {time_text(time_ms)}, but the ledger did not catch up within {timeout_s:g} s"
         raise TimedOut(what, hint="The ledger is still catching up. To wait again, advance by 0s")

@@ -43,9 +43,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
 from p2pledger.lab.determinism import InvariantBroken, Twin
 from p2pledger.market.conditions.applications import require_application, schedule_upgrade
+from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.holdings import queries
-from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
@@ -71,6 +71,7 @@ from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.policies import Policy
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.amendments import encode_terms, with_guard
 from p2pledger.primitives.schema.schemas import Operation
 
@@ -258,7 +259,7 @@ class Sandbox(Chain):
         if (by_ms := duration_ms(by)) is None or by_ms < 1:
             raise InvalidInput(f"{by!r:.80} is not a duration", hint="Give a timedelta, or '1d12h'", code="bad_time")
         end_ms = self.time_ms + by_ms
-        while (due_ms := next_due_ms(self.state)) is not None and due_ms <= end_ms:
+        while (due_ms := next_task_ms(self.state)) is not None and due_ms <= end_ms:
             self.execute(self.build(time_ms=max(due_ms, self.time_ms + 1)))
         if self.time_ms < end_ms:
             self.execute(self.build(time_ms=end_ms))
@@ -349,7 +350,9 @@ class Sandbox(Chain):
             self.execute(self.build())
         if ((row := require_application(Books(self.state))).name, row.digest) != (code.name, code.digest):
             what = f"{code.name}.migrate has failed, so the old version stays"
-            raise P2PLedgerError(what, why=traceback or status.reason or "it has raised Reject", code="upgrade_failed")
+            reason = "" if traceback and status.reason == Reason.APPLICATION_FAILED.title else status.reason
+            why = "\n".join(filter(None, (traceback, reason))) or "it has raised Reject"
+            raise P2PLedgerError(what, why=why, code="upgrade_failed")
         return height
 
     def _vote_for_upgrade(self, change: UpgradeApplication) -> None:

@@ -5,6 +5,7 @@
     end the record dates that are due; if some remain, stop here and defer the block's transactions
     while the first task is due at the block's time, and budget remains:
         dequeue it; run its handler in separate books; add its cost
+    run the application's due wake-ups likewise, on a separate budget (``conditions/wake_up_queue.py``)
 
 The first task always runs, the last may exceed the budget, and the rest carry over to the next block. A task that a
 handler schedules for a time already reached runs in the same block, if budget remains.
@@ -41,6 +42,7 @@ from p2pledger.market.conditions.reorganisations import (
     must_wait,
     put_conversion,
 )
+from p2pledger.market.conditions.wake_up_queue import move_wake_ups, next_task_ms, take_wake_up
 from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault, suppress_rule_errors
 from p2pledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
@@ -65,6 +67,7 @@ from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.steps import WAKE_UP_STEPS_PER_MS
 from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
 
@@ -126,13 +129,33 @@ def _run_tasks(branch: core.Branch, block: BlockContext, in_bulk: bool) -> Sched
         begin_summing(books, block)  # For orders of an earlier rules version.
     books.post(branch)
     budget = block.spec.parameters.due_per_block
-    spent = 0
-    first_due_ms = next_due_ms(branch)
+    first_due_ms = next_task_ms(branch)
     is_idle = first_due_ms is None or first_due_ms > block.time_ms
     if is_idle and not run.told and not run.dropped and not run.faults and backlog_of(books) is None:
         return NO_TASKS_RUN
-    if _is_paused(branch, block):
-        spent = budget
+    spent, wake_up_cost = budget, 0
+    if not _is_paused(branch, block):
+        spent = _run_queue(branch, block, run, budget, in_bulk)
+        while _may_wake(block, run, wake_up_cost) and (item := take_wake_up(branch, block.time_ms)):
+            wake_up_cost += run.task(item)
+            spent += _run_queue(branch, block, run, budget - spent, in_bulk)  # Its payments may have released some.
+    if block.has(Gate.NO_FAULT_NO_PENALTY):
+        books = Books(branch)
+        note_block(books, block, waited_since_ms, next_due_ms(branch))
+        books.post(branch)
+    return ScheduledTasksResult(
+        spent,
+        tuple(run.dropped),
+        tuple(run.told),
+        tuple(run.faults),
+        defers_transactions=_is_paused(branch, block),
+        wake_up_cost=wake_up_cost,
+    )
+
+
+def _run_queue(branch: core.Branch, block: BlockContext, run: _Run, budget: int, in_bulk: bool) -> int:
+    """Run the due tasks of DUE within a budget, and return their cost."""
+    spent = 0
     while spent < budget and not run.is_paused:
         if in_bulk:
             cost, settled = branch.settle_due(block.height, block.time_ms, budget - spent, block.rules_version)
@@ -147,16 +170,20 @@ def _run_tasks(branch: core.Branch, block: BlockContext, in_bulk: bool) -> Sched
         item = DueItem.of(key)
         if item.time_ms > block.time_ms:
             break
+        if item.kind is DueKind.WAKE_APPLICATION and block.has(Gate.NUMBERED_WAKE_UPS):
+            spent += move_wake_ups(branch)
+            continue
         branch.delete(Table.DUE, key)
         spent += run.task(item)
         spent += run.end_released_dates(item)
-    if block.has(Gate.NO_FAULT_NO_PENALTY):
-        books = Books(branch)
-        note_block(books, block, waited_since_ms, next_due_ms(branch))
-        books.post(branch)
-    return ScheduledTasksResult(
-        spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, block)
-    )
+    return spent
+
+
+def _may_wake(block: BlockContext, run: _Run, cost: int) -> bool:
+    """Return whether a block has room for another wake-up, after those of this cost."""
+    parameters = block.spec.parameters
+    has_steps = block.steps.by_tasks < WAKE_UP_STEPS_PER_MS * parameters.view_timeout_ms
+    return has_steps and cost < parameters.due_per_block and not run.is_paused
 
 
 def _run_in_stop(branch: core.Branch, block: BlockContext, run: _Run, *, is_resuming: bool) -> ScheduledTasksResult:

@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.conditions.wake_up_queue import next_wake_up_ms
 from p2pledger.market.execution.divergence import explain_divergence
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
@@ -108,6 +109,8 @@ class _Market:
         ]
         if len(tasks) == _MAX_SCANNED:
             stops.append(tasks[-1].time_ms)
+        if (wake_up_ms := next_wake_up_ms(state)) is not None:
+            stops.append(wake_up_ms)
         return min(stops, default=None)
 
     def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:

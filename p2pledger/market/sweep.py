@@ -39,13 +39,13 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import Cancellation, Horizon, RetiredIds, horizon_day
+from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.containment import contain, is_compiled
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.market.features.retention.instructions import are_listed
 from p2pledger.market.features.retention.rows import Bookmark, RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
 from p2pledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
 from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.packed import Page
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
@@ -89,7 +89,7 @@ def next_work_ms(state: Readable, block: BlockContext | None = None) -> int | No
 
     With the next block's ``block``, this includes the sweep that an upgrade of the rules starts in that block.
     """
-    due_ms, plan = next_due_ms(state), _plan(state, parameters_in_force(state), block)
+    due_ms, plan = next_task_ms(state), _plan(state, parameters_in_force(state), block)
     return due_ms if plan is None else min(*plan.due_ms, U64_MAX if due_ms is None else due_ms)
 
 

@@ -44,6 +44,7 @@ _Calling = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "o
 def show(query: CurrentQuery) -> None:
     """Show the application's versions with their hashes, its Python, its newest upgrade and its methods."""
     from p2pledger.client.api.code.application_results import signature_of
+    from p2pledger.primitives.text.dates import time_text
     from p2pledger.primitives.text.display import escape_invisible
 
     async def read(client: Queries, names: Names) -> tuple[Viewed[ApplicationInfo], ApplicationStatus]:
@@ -62,6 +63,9 @@ def show(query: CurrentQuery) -> None:
     if status.digest:
         progress = f"{status.phase} after {counted(status.rounds, 'round')}: {status.reason}".removesuffix(": ")
         print(escape_invisible(f"upgrade  {status.digest.hex()[:16]} {progress}"))
+    if status.wake_ups:
+        first = f", the first due at {time_text(status.next_wake_up_ms)}" if status.next_wake_up_ms else ""
+        print(f"waiting  {counted(status.wake_ups, 'wake-up')}{first}")
     print()
     print(
         listing(

@@ -75,11 +75,13 @@ class ScheduledTasksResult:
     swept: SweepResult = NOT_SWEPT
     defers_transactions: bool = False
     """Whether a record date is overdue, so that no units may move in this block."""
+    wake_up_cost: int = 0
+    """The cost of an application's wake-ups. They have their own budget, so ``cost`` excludes it."""
 
     @property
     def has_changed_state(self) -> bool:
         """Whether tasks or the sweep have changed the state."""
-        return bool(self.cost or self.swept.cost)
+        return bool(self.cost or self.wake_up_cost or self.swept.cost)
 
 
 NO_TASKS_RUN: Final = ScheduledTasksResult(0)

@@ -21,10 +21,10 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.lab.sim.timekeeper import Business
 from p2pledger.lab.sim.world import World
+from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.applications.invariants import broken_invariants
-from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.code import ApplicationCode, allow_code
 from p2pledger.primitives.chain.blocks import Block
@@ -99,7 +99,7 @@ class WakeUps(Business):
     def step(self) -> None:
         self.world.evidence.business |= self._market.order_ids
         self.follow()
-        if self._jumps_left < _JUMPS and (due_ms := next_due_ms(self.state)) is not None:
+        if self._jumps_left < _JUMPS and (due_ms := next_task_ms(self.state)) is not None:
             self.move_clocks(due_ms - self.now_ms)
             self.world.evidence.reached["application: wake-up"] += 1
         self.is_done = not self._jumps_left
@@ -129,7 +129,7 @@ def check_application(genesis: Genesis, code: ApplicationCode, evidence: Evidenc
             twin.check(state, header, batches, outcome)
             state = outcome.version
             place = BlockContext(height, header.time_ms, spec, header.protocol_version)
-            if (batches or outcome.due.cost) and (broken := list(broken_invariants(state, place))):
+            if (batches or outcome.due.has_changed_state) and (broken := list(broken_invariants(state, place))):
                 yield from (("invariant", f"after block {height}, {sentence}") for sentence in broken)
                 return
     except Nondeterministic as error:

@@ -41,9 +41,7 @@ class ApplicationRow(PartRow):
 class UpgradeRow(PartRow):
     """The newest upgrade. There is at most one such row.
 
-    ``cursor`` is what the last of its ``rounds`` has returned, and ``held`` counts the wake-ups that it has held.
-    While it is finishing, ``cursor`` is the reference of the wake-up that it has released last.
-    ``reason`` is empty unless the migration has failed.
+    ``cursor`` is what the last of its ``rounds`` has returned. ``reason`` is empty unless the migration has failed.
     """
 
     table: ClassVar[Table] = Table.PROGRAMS
@@ -54,7 +52,6 @@ class UpgradeRow(PartRow):
     phase: UpgradePhase = UpgradePhase.WAITING
     rounds: int = 0
     cursor: bytes = b""
-    held: int = 0
     reason: str = ""
 
     @property
@@ -86,7 +83,7 @@ def require_application(books: Books) -> ApplicationRow:
 
 
 def schedule_upgrade(books: Books, block: BlockContext, change: UpgradeApplication) -> None:
-    """Have the next block switch to another version, after the wake-ups that are due earlier."""
+    """Have the next block switch to another version."""
     row = require_application(books)
     if (change.name, change.digest) == (row.name, row.digest):
         raise Refused(Reason.BAD_PROPOSAL, "this version is in force")

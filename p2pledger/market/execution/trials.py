@@ -14,8 +14,8 @@ from p2pledger import core
 from p2pledger.engine.application import TrialRefusal
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.parameters_in_force import spec_in_force
+from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.execution.transition import try_transaction
-from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.rule import BlockContext, truncate_rule_name
 from p2pledger.primitives.applications.interruption import TookTooLong, call_interruptibly
 from p2pledger.primitives.chain.transactions import decode_scanned
@@ -33,7 +33,7 @@ def try_calls(
     rules_version: int,
 ) -> dict[bytes, TrialRefusal]:
     """Return the refusals of verified transactions, given as (id, bytes), if each were alone in the next block."""
-    if (due_ms := next_due_ms(state)) is not None and due_ms <= time_ms:
+    if (due_ms := next_task_ms(state)) is not None and due_ms <= time_ms:
         return {}  # A wake-up or an upgrade runs first, and may change the result.
     block = BlockContext(height, time_ms, spec_in_force(spec, state, rules_version), rules_version)
     refusals = {}

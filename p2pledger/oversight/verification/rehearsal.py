@@ -41,6 +41,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.market.changes import UpgradeApplication
+from p2pledger.primitives.reasons import Reason
 
 _TRANSFER_TIMEOUT_S: Final = 5.0
 _RECORD_DELAY_S: Final = 0.5
@@ -116,8 +117,8 @@ def _run_upgrade(branch: core.Branch, block: BlockContext, code: ApplicationCode
         block, rounds = replace(block, height=block.height + 1, time_ms=block.time_ms + 1), rounds + 1
         upgrade(books, block, ZERO_HASH)
         if reason := _failure_of(books, code):
-            why = "".join(fault.traceback for fault in block.application_faults[-1:]) or reason
-            why = "; ".join(why.splitlines())
+            lines = "".join(fault.traceback for fault in block.application_faults[-1:]).splitlines()
+            why = "; ".join(lines if lines and reason == Reason.APPLICATION_FAILED.title else [*lines, reason])
             return Rehearsal(height, rounds, f"{code.name}.migrate fails: {why}")
         books.post(branch)
     faults = (*_orphaned_wake_ups(books, code), *broken_invariants(branch, block))

@@ -234,7 +234,7 @@ class Gate(Enum):
     FORMER_KEYS = 10, "The ledger remembers the latest keys that a party's accounts have removed."
 
     PAGED_MIGRATIONS = 10, "An application's migration can continue over blocks, and its failure fails its proposal."
-    NUMBERED_WAKE_UPS = 10, "Each wake-up of an application runs, in the order of scheduling, and can be cancelled."
+    NUMBERED_WAKE_UPS = 10, "An application's wake-ups have their own queue. Each runs, in order, or is cancelled."
     ONLY_MEMBERS_CALL = 10, "A registered party that is no member cannot call an application that is for members."
     CALLERS_STAY_OPEN = 10, "Where anyone may call, no vote sets `party_access` or closes the network."
 

@@ -83,6 +83,9 @@ class ApplicationStatus:
     ``digest`` is the upgrade's hash, ``rounds`` counts the rounds of its migration, and ``reason`` says why that has
     failed. Before rules version 10 an upgrade shows only while it waits. The last of ``pythons`` is in force.
     ``modules`` are the paths in the package in force, and ``libraries`` its requirements.
+
+    ``wake_ups`` counts the waiting wake-ups that have a number. ``next_wake_up_ms`` is the time of the first in their
+    queue, or 0 if that is empty or stands still. Both are 0 for a reader who may not list them.
     """
 
     phase: UpgradePhase
@@ -92,6 +95,8 @@ class ApplicationStatus:
     pythons: tuple[PythonLine, ...]
     modules: tuple[str, ...]
     libraries: tuple[str, ...]
+    wake_ups: int
+    next_wake_up_ms: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,7 +44,8 @@ class _Executed(NamedTuple):
     @property
     def work(self) -> int:
         outcome = self.outcome
-        return len(outcome) + outcome.due.cost + outcome.due.swept.cost + outcome.application_bytes // _BYTES_PER_WORK
+        tasks = outcome.due.cost + outcome.due.wake_up_cost + outcome.due.swept.cost
+        return len(outcome) + tasks + outcome.application_bytes // _BYTES_PER_WORK
 
 
 class IndexFeed:

@@ -320,6 +320,7 @@ class Context:
         """Run a ``@scheduled`` method at the start of the first later block whose time is at least ``time_ms``.
 
         Return the wake-up's number, for ``cancel_wake_up``. Wake-ups run by time, and then by number.
+        Raises Reject ``too_many_wake_ups`` if a million are waiting.
         Under rules version 9 it returns None, equal wake-ups run once, and those of one time have no order.
         """
         self._require_writing("wake_at")

@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.market.conditions.applications import ApplicationRow, PythonRow, UpgradeRow
+from p2pledger.market.conditions.wake_up_queue import QueuedWakeUp
 from p2pledger.market.feature import Feature, MovementCauses, NotApplicable, View
-from p2pledger.market.features.applications import upgrades, views
+from p2pledger.market.features.applications import lifecycle, upgrades, views
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
     ApplicationPayment,
     ApplicationVersion,
     CallResultRow,
-    HeldWakeUp,
     KeyedResultRow,
     LastEvent,
     LastWakeUp,
@@ -47,10 +47,10 @@ APPLICATIONS: Final = Feature(
         UpgradeRow,
         PythonRow,
         SavedValue,
-        HeldWakeUp,
+        QueuedWakeUp,
     ),
     rules={CallApplication: CallApplicationRule()},
-    scheduled_tasks={DueKind.WAKE_APPLICATION: upgrades.wake_or_hold, DueKind.UPGRADE_APPLICATION: upgrades.upgrade},
+    scheduled_tasks={DueKind.WAKE_APPLICATION: lifecycle.wake, DueKind.UPGRADE_APPLICATION: upgrades.upgrade},
     views=(
         View("application", views.application, (), Visibility.PUBLIC),
         View("application_status", views.application_status, (), Visibility.PUBLIC),

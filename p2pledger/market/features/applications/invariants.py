@@ -7,9 +7,11 @@ from traceback import format_exception
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import is_migrating, upgrade_phase
+from p2pledger.market.conditions.wake_up_queue import QueuedWakeUp
 from p2pledger.market.features.applications.context import create_context, last_event
-from p2pledger.market.features.applications.rows import ApplicationEvent, HeldWakeUp, SavedValue, ScheduledCall
+from p2pledger.market.features.applications.rows import ApplicationEvent, SavedValue, ScheduledCall
 from p2pledger.market.features.applications.running import code_in_force
+from p2pledger.market.features.applications.wake_ups import last_wake_up, number_of
 from p2pledger.market.holdings.due import Due, Parked, Postponed
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.interface import run_method
@@ -25,14 +27,17 @@ def check_application(state: Readable) -> Iterator[str]:
     numbers = [int.from_bytes(key[1:9]) for key, _ in books.rows(ApplicationEvent)]
     if numbers != list(range(max(0, newest - KEPT_EVENTS) + 1, newest + 1)):
         yield f"the events are not the newest ones up to number {newest}"
-    if waiting := {key[1:33] for key, _ in books.rows(ScheduledCall)}:
+    waiting = {key[1:33] for key, _ in books.rows(ScheduledCall)}
+    if (count := sum(number_of(each) > 0 for each in waiting)) != last_wake_up(books).waiting:
+        yield f"{count} numbered wake-ups are waiting, but their count is {last_wake_up(books).waiting}"
+    queued = {key[10:42] for key, _ in books.rows(QueuedWakeUp)}
+    yield from (f"the queued wake-up {each.hex()} has no row" for each in sorted(queued - waiting))
+    if waiting := waiting - queued:
         waiting -= {key[9:41] for key, _ in books.rows(Due)}
         waiting -= {key[10:42] for kind in (Parked, Postponed) for key, _ in books.rows(kind)}
-        waiting -= {row.reference for _, row in books.rows(HeldWakeUp)}
         yield from (f"wake-up {each.hex()} has no task" for each in sorted(waiting))
-    for kind in () if upgrade_phase(books).is_running else (SavedValue, HeldWakeUp):
-        if books.has_rows(kind, kind.prefix()):
-            yield f"an upgrade has left rows of {kind.__name__}"
+    if not upgrade_phase(books).is_running and books.has_rows(SavedValue, SavedValue.prefix()):
+        yield "an upgrade has left saved values"
 
 
 def broken_invariants(state: Readable, block: BlockContext) -> Iterator[str]:

@@ -22,7 +22,7 @@ from p2pledger.market.features.applications.running import (
     code_in_force,
     run,
 )
-from p2pledger.market.features.applications.wake_ups import number_of
+from p2pledger.market.features.applications.wake_ups import forget_wake_up, number_of
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import find_version, require_meterable
@@ -60,7 +60,7 @@ def wake(books: Books, block: BlockContext, reference: bytes) -> int:
     """Run a wake-up, and return its cost."""
     row = books.row(ScheduledCall, ScheduledCall.key(reference))
     assert row is not None, "a wake-up of the application has no row"
-    books.put(ScheduledCall, ScheduledCall.key(reference), None)
+    forget_wake_up(books, reference)
     code, meter, mark = code_in_force(books, block), Meter(CALL_STEPS), books.savepoint()
     try:
         run(books, block, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
@@ -70,6 +70,7 @@ def wake(books: Books, block: BlockContext, reference: bytes) -> int:
         if number := number_of(reference):
             fields["wake_up"] = number
         add_event(books, block, "wake_up_failed", encode_value(fields))
+    block.steps.charge_task(meter.spent)
     return cost_of(meter)
 
 

@@ -46,12 +46,13 @@ class ScheduledCall(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LastWakeUp(PartRow):
-    """The number of the newest wake-up. There is at most one such row."""
+    """The number of the newest wake-up, and how many numbered ones are waiting. There is at most one such row."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 40
 
     number: int
+    waiting: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,16 +109,6 @@ class SavedValue(PartRow):
     kind: ClassVar[int] = 46
 
     row: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class HeldWakeUp(PartRow):
-    """A wake-up that fell due during a migration, keyed by its place in the order, in 8 bytes."""
-
-    table: ClassVar[Table] = Table.PROGRAMS
-    kind: ClassVar[int] = 47
-
-    reference: bytes
 
 
 class ApplicationPayment(NamedTuple):

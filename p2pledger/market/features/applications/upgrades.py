@@ -7,12 +7,12 @@ all the work, by the phase in ``UpgradeRow``:
     waiting      runs the first round                                        migrating, upgraded or failed
     migrating    runs a round, and saves the values that it first changes    migrating, finishing or undoing
     undoing      puts a page of the saved values back                        undoing or finishing
-    finishing    releases a held wake-up, or deletes a page of saved values  finishing, upgraded or failed
+    finishing    deletes a page of the saved values                          finishing, upgraded or failed
 
 While it is migrating or undoing, the store is in neither version's form. So no other method runs: calls and queries are
-refused, and due wake-ups are held. Only the store can be put back, so only the last round may do anything else.
+refused, and wake-ups wait. Only the store can be put back, so only the last round may do anything else.
 
-Before ``Gate.PAGED_MIGRATIONS`` there is one round and no row.
+Before ``Gate.PAGED_MIGRATIONS`` there is one round, with a higher limit of steps, and no row.
 """
 
 from __future__ import annotations
@@ -26,17 +26,16 @@ from p2pledger.market.conditions.applications import (
     UPGRADE_KEY,
     ApplicationRow,
     UpgradeRow,
-    is_migrating,
     require_application,
 )
 from p2pledger.market.features.applications import lifecycle
 from p2pledger.market.features.applications.context import add_event
-from p2pledger.market.features.applications.rows import HeldWakeUp, SavedValue, ScheduledCall, StoreRow
+from p2pledger.market.features.applications.rows import SavedValue, StoreRow
 from p2pledger.market.features.applications.running import HOOK_STEPS, QUERY_STEPS, run
 from p2pledger.market.features.governance.rows import proposal_numbered, put_proposal
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.applications.code import ApplicationCode, find_code
+from p2pledger.primitives.applications.code import ApplicationCode, find_code, find_version
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.values import decode_value, encode_value
 from p2pledger.primitives.chain.versions import Gate
@@ -52,6 +51,7 @@ MAX_ROUNDS: Final = 10_000
 _PAGE_ROWS: Final = 2_000
 _PAGE_BYTES: Final = 4 * 2**20
 _ROWS_PER_TASK: Final = 20
+_TOO_LONG: Final = "it is too long for one block; give migrate the parameter after"
 
 
 def upgrade(books: Books, block: BlockContext, reference: bytes) -> int:
@@ -64,22 +64,6 @@ def upgrade(books: Books, block: BlockContext, reference: bytes) -> int:
     return _run_round(books, block, row)
 
 
-def wake_or_hold(books: Books, block: BlockContext, reference: bytes) -> int:
-    """Run a wake-up, or hold it until a migration has ended and the wake-ups before it have run. Return the cost."""
-    row = books.row(UpgradeRow, UPGRADE_KEY)
-    if row is None or not _must_hold(books, row, reference):
-        return lifecycle.wake(books, block, reference)
-    books.put(HeldWakeUp, HeldWakeUp.key(row.held.to_bytes(8)), HeldWakeUp(reference))
-    books.put(UpgradeRow, UPGRADE_KEY, replace(row, held=row.held + 1))
-    return 1
-
-
-def _must_hold(books: Books, row: UpgradeRow, reference: bytes) -> bool:
-    if row.phase is UpgradePhase.FINISHING:
-        return reference != row.cursor and not books.is_empty(HeldWakeUp.table, HeldWakeUp.prefix())
-    return is_migrating(books)
-
-
 def is_paged(code: ApplicationCode) -> bool:
     """Return whether a version's migration can continue over blocks."""
     return "migrate" in code.methods and bool(code.methods["migrate"].line.parameters)
@@ -87,18 +71,9 @@ def is_paged(code: ApplicationCode) -> bool:
 
 def _run_round(books: Books, block: BlockContext, row: UpgradeRow) -> int:
     old = require_application(books)
-    code = find_code(
-        block.spec.network_id, old.next_digest, old.next_name, is_metered=block.has(Gate.METERED_APPLICATIONS)
-    )
-    has_rounds = is_paged(code) and block.has(Gate.PAGED_MIGRATIONS)
-    meter, mark, cursor = Meter(ROUND_STEPS if has_rounds else HOOK_STEPS), books.savepoint(), b""
+    meter, mark = Meter(ROUND_STEPS if block.has(Gate.PAGED_MIGRATIONS) else HOOK_STEPS), books.savepoint()
     try:
-        if has_rounds:
-            arguments = {"after": _decode_cursor(row.cursor)}
-            if cursor := run(books, block, code, code.methods["migrate"], arguments, meter, MAX_RESULT_BYTES):
-                _require_may_continue(books, row, cursor)
-        elif migrate := code.methods.get("migrate"):
-            run(books, block, code, migrate, {}, meter)
+        cursor = _migrate(books, block, _load_next_version(block, old), row, meter)
     except Refused as refusal:
         books.roll_back_in_place(mark)
         _undo_page(books, block, replace(row, reason=lifecycle.reason_of(refusal)))
@@ -111,7 +86,34 @@ def _run_round(books: Books, block: BlockContext, row: UpgradeRow) -> int:
             lifecycle.put_version(books, block, old.version + 1, old.next_name, old.next_digest)
             add_event(books, block, "upgraded", encode_value({"hash": row.digest.hex(), "version": old.version + 1}))
             _end_migration(books, block, row)
+    block.steps.charge_task(meter.spent)
     return lifecycle.cost_of(meter)
+
+
+def _load_next_version(block: BlockContext, row: ApplicationRow) -> ApplicationCode:
+    """Return the accepted version's code, or refuse one that can only run under rules version 9."""
+    version, is_metered = (block.spec.network_id, row.next_digest, row.next_name), block.has(Gate.METERED_APPLICATIONS)
+    if is_metered and find_version(*version).metering_fault:
+        raise Refused(Reason.APPLICATION_FAILED, "the code cannot be loaded with metering")
+    return find_code(*version, is_metered=is_metered)
+
+
+def _migrate(books: Books, block: BlockContext, code: ApplicationCode, row: UpgradeRow, meter: Meter) -> bytes:
+    """Run one round of ``migrate``. Return the cursor for the next, which is empty after the last."""
+    if (method := code.methods.get("migrate")) is None:
+        return b""
+    has_rounds = block.has(Gate.PAGED_MIGRATIONS)
+    if has_rounds and is_paged(code):
+        arguments = {"after": _decode_cursor(row.cursor)}
+        if cursor := run(books, block, code, method, arguments, meter, MAX_RESULT_BYTES):
+            _require_may_continue(books, row, cursor)
+        return cursor
+    try:
+        return run(books, block, code, method, {}, meter)
+    except Refused:
+        if has_rounds and meter.left < 0:
+            raise Refused(Reason.APPLICATION_FAILED, _TOO_LONG) from None
+        raise
 
 
 def _decode_cursor(data: bytes) -> Any:
@@ -170,27 +172,17 @@ def _fail(books: Books, block: BlockContext, row: UpgradeRow) -> None:
 
 
 def _end_migration(books: Books, block: BlockContext, row: UpgradeRow) -> None:
-    """Let methods run again. The held wake-ups go first, in this block as far as its budget allows."""
+    """Let methods run again, and begin to delete the saved values."""
     if block.has(Gate.PAGED_MIGRATIONS):
         _continue(books, block.time_ms, replace(row, phase=UpgradePhase.FINISHING, cursor=b""))
 
 
 def _finish(books: Books, block: BlockContext, row: UpgradeRow) -> int:
-    if held := next(books.rows(HeldWakeUp), None):
-        books.put(HeldWakeUp, held[0], None)
-        reference, due_ms = held[1].reference, 0
-        if call := books.row(ScheduledCall, ScheduledCall.key(reference)):
-            # It runs before the next step, as a task of its own. So a closed register postpones nothing else.
-            due_ms = call.time_ms or block.time_ms
-            schedule(books, due_ms, DueKind.WAKE_APPLICATION, reference)
-        # The next step precedes later wake-ups. Otherwise they would be held too, and the upgrade might never end.
-        _continue(books, due_ms, replace(row, cursor=reference))
-        return 1
     if page := _take_saved_values(books):
         _continue(books, block.time_ms + 1, row)
     else:
         phase = UpgradePhase.FAILED if row.reason else UpgradePhase.UPGRADED
-        books.put(UpgradeRow, UPGRADE_KEY, replace(row, phase=phase, cursor=b""))
+        books.put(UpgradeRow, UPGRADE_KEY, replace(row, phase=phase))
     return 1 + len(page) // _ROWS_PER_TASK
 
 

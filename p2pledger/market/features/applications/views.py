@@ -18,6 +18,7 @@ from p2pledger.market.conditions.applications import (
     python_history,
     require_application,
 )
+from p2pledger.market.conditions.wake_up_queue import next_wake_up_ms
 from p2pledger.market.features.applications.context import last_event
 from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
@@ -29,7 +30,7 @@ from p2pledger.market.features.applications.rows import (
 )
 from p2pledger.market.features.applications.rules import result_lifetime_ms
 from p2pledger.market.features.applications.running import QUERY_STEPS, MethodFailed, bind_call, code_in_force, run
-from p2pledger.market.features.applications.wake_ups import number_of
+from p2pledger.market.features.applications.wake_ups import last_wake_up, number_of
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
@@ -85,7 +86,8 @@ def application_status(read: Reading, fields: Fields) -> ApplicationStatus:
     modules = tuple(Package.decode(code.source).files) if is_package(code.source) else ()
     pythons = python_history(read.books, entry.python)
     reason = row.reason if read.scope.reads_all else row.public_reason
-    return ApplicationStatus(row.phase, row.digest, row.rounds, reason, pythons, modules, code.requirements)
+    queue = (last_wake_up(read.books).waiting, next_wake_up_ms(read.version) or 0) if read.scope.reads_all else (0, 0)
+    return ApplicationStatus(row.phase, row.digest, row.rounds, reason, pythons, modules, code.requirements, *queue)
 
 
 def application_query(read: Reading, fields: Fields) -> QueryValue:

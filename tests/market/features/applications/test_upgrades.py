@@ -12,12 +12,12 @@ from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, Table
 from p2pledger.market.conditions.applications import python_history, upgrade_phase
 from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications import upgrades
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.features.applications.rows import StoreRow
 from p2pledger.market.features.corporate_actions.event_order import put_closure
 from p2pledger.market.features.governance.rows import proposal_numbered
-from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
@@ -102,7 +102,7 @@ def run_to_end(sandbox):
         assert list(check_application(sandbox.state)) == []
         sandbox.execute(sandbox.build())
     assert list(check_application(sandbox.state)) == []
-    assert next_due_ms(sandbox.state) is None
+    assert next_task_ms(sandbox.state) is None
     return [*dict.fromkeys(phases), phase]
 
 
@@ -238,6 +238,30 @@ def test_a_failed_migration_is_undone_and_fails_its_proposal(meters, tmp_path, m
     line = proposal_numbered(Books(meters.state), 1).line
     assert (line.status, line.why, line.enacted_height) == ("failed", f"its migration has failed: {reason}", 0)
     assert [event.name for event in meters.application_events()] == ["upgrade_failed"]
+
+
+def test_a_migration_without_rounds_has_the_steps_of_one(meters, tmp_path):
+    migration = """
+    def migrate(self, ctx: Context):
+        for number in range(%d):
+            ctx.store["spare", number] = 0
+"""
+    with pytest.raises(P2PLedgerError, match="give migrate the parameter after") as raised:
+        meters.upgrade_application(write(tmp_path / "b.py", METERS + migration % 21_000))
+    assert raised.value.code == "upgrade_failed"
+    assert proposal_numbered(Books(meters.state), 1).line.why.endswith("give migrate the parameter after")
+    assert len(list(Books(meters.state).rows(StoreRow))) == 30
+    meters.upgrade_application(write(tmp_path / "c.py", METERS + migration % 3_000))
+
+
+def test_a_version_that_loads_only_without_metering_fails_its_upgrade(meters, tmp_path):
+    code = read_application(write(tmp_path / "b.py", METERS + "KINDS = tuple({int, str})"))
+    allow_applications(meters.genesis, code)
+    assert enact(meters, UpgradeApplication(code.name, code.digest)) is None
+    assert run_to_end(meters)[-1] == "failed"
+    line = proposal_numbered(Books(meters.state), 1).line
+    assert (line.status, line.why) == ("failed", "its migration has failed: the code cannot be loaded with metering")
+    assert meters.query("readings").value == list(range(30))
 
 
 def test_a_closed_network_shows_the_detail_of_a_failed_migration_only_to_readers_of_everything(tmp_path):

@@ -5,8 +5,8 @@ import pytest
 from p2pledger import Refused
 from p2pledger.application import Application, Context, Reject, query, scheduled, transaction
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.wake_up_queue import QueuedWakeUp
 from p2pledger.market.features.applications.invariants import check_application
-from p2pledger.market.holdings.due import Due, DueKind
 from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import Sandbox
@@ -79,7 +79,7 @@ def test_a_cancelled_wake_up_leaves_nothing_and_its_twin_runs(alarms):
     at_ms = alarms.time_ms + HOUR_MS
     first, second = set_alarm(alarms, at_ms, "tea"), set_alarm(alarms, at_ms, "tea")
     assert [alarms.call("clear", by="alice", number=first).value for _ in range(2)] == [True, False]
-    assert sum(key[8] == DueKind.WAKE_APPLICATION for key, _ in Books(alarms.state).rows(Due)) == 1
+    assert len(list(Books(alarms.state).rows(QueuedWakeUp))) == 1
     [waiting] = alarms.application_wake_ups()
     assert (waiting.number, waiting.time_ms, waiting.method) == (second, at_ms, "ring")
     assert waiting.arguments == {"label": "tea", "cancels": 0}

@@ -70,7 +70,7 @@ DELETED_WHEN_FINISHED = {
     "repo": "DebtRow RepoUnder ShortRepo",
     "cap_table": "GrantOfClass GrantOfHolder RecordRow",
     "programs": "FileRow Slot Quota WakeUp Failing Waiting LastAdmitted",
-    "applications": "StoreRow ScheduledCall ApplicationEvent CallResultRow KeyedResultRow SavedValue HeldWakeUp",
+    "applications": "StoreRow ScheduledCall ApplicationEvent CallResultRow KeyedResultRow SavedValue QueuedWakeUp",
     "confidential": "NoteRow Income PoolFreeze",
     "cross_ledger": "Awaiting OpenTradeOf Usage Refusal",
     "channels": "ChannelRow",
