@@ -122,15 +122,53 @@ def test_a_sandbox_starts_from_a_backup(market):
     assert market.at("A", "application", "query", "cars")["value"] == 7
 
 
-def run_in_new_python(*words):
-    command = [NEW_PYTHON, "-m", "p2pledger", *map(str, words)]
+def run_in(python, *words):
+    command = [python, "-m", "p2pledger", *map(str, words)]
     return subprocess.run(command, capture_output=True, text=True, env=environment(**FROM_REPOSITORY), timeout=120)
+
+
+@pytest.mark.parametrize("version", [each for each in ("3.12", "3.13") if each != PYTHON_VERSION])
+@pytest.mark.usefixtures("new_interpreters")
+def test_another_python_founds_a_network_and_runs_a_call(market, version):
+    python = shutil.which(f"python{version}")
+    if python is None or run_in(python, "--version").returncode:
+        pytest.skip(f"needs python{version} with the package's dependencies")
+
+    def run(*words):
+        done = run_in(python, *words)
+        assert done.returncode == 0, done.stderr
+
+    application, card, signature = write_package(market.home / "v1", 2), market.home / "A/card.toml", market.home / "s"
+    here = "-d", market.home / "A"
+    market.init("A", *KEEPER)
+    run(
+        "network",
+        "genesis",
+        "draft",
+        market.founding,
+        card,
+        "--name",
+        "m",
+        "--application",
+        application,
+        "--accept-risk",
+    )
+    run("network", "genesis", "sign", market.founding, "--out", signature, *here)
+    run("network", "genesis", "assemble", market.founding, signature, "--out", market.network)
+    run("node", "join", market.network, *here)
+    run("application", "install", application, *here)
+    market.start("A", python=python, **FROM_REPOSITORY)
+    market.healthy("A")
+    assert board(market) == 21
+    assert market.at("A", "application", "show")["status"]["pythons"] == [{"height": 0, "versions": [version]}]
+    market.stop("A")
+    run("verify", "--installed", *here)
 
 
 @pytest.mark.skipif(NEW_PYTHON is None or sys.version_info >= (3, 14), reason="needs an older Python, and python3.14")
 @pytest.mark.usefixtures("new_interpreters")
 def test_a_network_moves_to_a_newer_python_under_load(market):
-    if run_in_new_python("--version").returncode:
+    if run_in(NEW_PYTHON, "--version").returncode:
         pytest.skip("python3.14 lacks the package's dependencies")
     names, is_over, heights = ["A", "B", "C", "D"], threading.Event(), []
     found(market, names, write_package(market.home / "v1", 2), "--set", "epoch_blocks=16")
@@ -156,7 +194,7 @@ def test_a_network_moves_to_a_newer_python_under_load(market):
         try:
             await_calls()
             market.stop("D")
-            early = run_in_new_python("node", "run", "-d", market.home / "D")
+            early = run_in(NEW_PYTHON, "node", "run", "-d", market.home / "D")
             assert f"needs Python {PYTHON_VERSION}, and this is 3.14" in early.stderr
             market.start("D")
             market.healthy("D")
@@ -179,7 +217,7 @@ def test_a_network_moves_to_a_newer_python_under_load(market):
     market.start("D", python=NEW_PYTHON, **FROM_REPOSITORY)
     wait_until(lambda: board(market) == 21 and market.healthy("D")["height"] >= heights[-1])
     market.stop("D")
-    verified = run_in_new_python("verify", "--installed", "--json", "-d", market.home / "D")
+    verified = run_in(NEW_PYTHON, "verify", "--installed", "--json", "-d", market.home / "D")
     [node] = json.loads(verified.stdout)["nodes"]
     assert node["ok"]
     assert [line["versions"] for line in node["pythons"]] == [[PYTHON_VERSION], [PYTHON_VERSION, "3.14"], ["3.14"]]

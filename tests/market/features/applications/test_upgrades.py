@@ -10,7 +10,13 @@ from p2pledger.engine.directory.applications import allow_applications, read_app
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import KEYS
 from p2pledger.engine.ledger.tables import ParameterRow, Table
-from p2pledger.market.conditions.applications import python_history, upgrade_phase
+from p2pledger.market.agenda import run_due
+from p2pledger.market.conditions.applications import (
+    python_history,
+    require_application,
+    schedule_upgrade,
+    upgrade_phase,
+)
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications import upgrades
@@ -290,6 +296,19 @@ def test_rules_version_9_has_no_rounds(tmp_path):
         sandbox.upgrade_application(write(tmp_path / "b.py", METERS + MIGRATION % "pass"))
     assert sandbox.query("readings").value == list(range(30))
     assert enact(sandbox, SetPython((PYTHON_VERSION, "3.99"))) == "a change is malformed"
+
+
+def test_an_upgrade_that_rules_version_9_has_accepted_fails_cleanly_under_version_10(tmp_path):
+    old = Sandbox(["alice"], application=write(tmp_path / "a.py", METERS), rules=9, check_determinism=False)
+    code = read_application(write(tmp_path / "b.py", METERS + "KINDS = tuple({int, str})"))
+    allow_applications(old.genesis, code)
+    with old.state.branch() as branch:
+        schedule_upgrade(books := Books(branch), old._place, UpgradeApplication(code.name, code.digest))
+        books.post(branch)
+        block = replace(old._place, time_ms=old.time_ms + 1_000, rules_version=10)
+        assert not run_due(branch, block).faults
+        row = require_application(books := Books(branch))
+        assert (upgrade_phase(books), row.version, row.next_name) == ("failed", 1, "")
 
 
 def test_a_network_leaves_a_python_by_way_of_both(meters):
