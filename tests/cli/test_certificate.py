@@ -119,7 +119,7 @@ def test_a_file_is_refused_with_its_reason(p2pledger: Command, made: Path, tmp_p
     assert words.code == 0
     assert "as known here" in words.data
     alone = p2pledger("verify", "--certificate", file, "--directory", tmp_path)
-    assert "compare it" in alone.data
+    assert (alone.code, alone.data, "anybody can found a network" in alone.talk) == (2, "", True)
     wrong = p2pledger("verify", "--certificate", file, "--genesis-hash", "0" * 64, "--json")
     assert (wrong.code, wrong.values["reason"]) == (1, "wrong_genesis")
     proof = FinalityProof.decode(file.read_bytes())
@@ -127,7 +127,7 @@ def test_a_file_is_refused_with_its_reason(p2pledger: Command, made: Path, tmp_p
     cut = p2pledger("verify", "--certificate", file, "--directory", made, "--json")
     assert (cut.code, cut.values["ok"], cut.values["reason"]) == (1, False, "wrong_epoch")
     file.write_bytes(b"\x90")
-    assert p2pledger("verify", "--certificate", file, "--json").values["reason"] == "malformed"
+    assert p2pledger("verify", "--certificate", file, "--directory", made, "--json").values["reason"] == "malformed"
     assert p2pledger("verify", "--certificate", tmp_path / "nothing").code == 2
     assert p2pledger("verify", "--certificate", file, "--genesis-hash", "12").code == 2
 
@@ -135,6 +135,6 @@ def test_a_file_is_refused_with_its_reason(p2pledger: Command, made: Path, tmp_p
 def test_a_file_that_was_spoilt_on_its_way_says_how(p2pledger: Command, tmp_path: Path) -> None:
     path = tmp_path / "holding.proof"
     path.write_text("9501c504eb95")
-    done = p2pledger("proof", "verify", path, "--directory", tmp_path / "nowhere")
+    done = p2pledger("proof", "verify", path, "--genesis", "11" * 32)
     assert done.code == 1
     assert "it is a text, and none was ever written there; ask for the file again" in done.data

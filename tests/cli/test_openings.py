@@ -297,9 +297,9 @@ def test_the_commands(market, p2pledger, tmp_path):
     weaker.write_bytes(
         replace(whole, settlements=whole.settlements[:1]).encode()
     )  # Without the buyer's earlier policy.
-    unproved = p2pledger("confidential", "verify", weaker, "--json", *offline)
+    unproved = p2pledger("confidential", "verify", weaker, "--json", *here)
     assert (unproved.code, unproved.values["ok"], len(unproved.values["legs"])) == (1, False, 2)
-    assert "NOT CHECKED" in p2pledger("confidential", "verify", file, *offline).talk
+    assert p2pledger("confidential", "verify", file, *offline).code == 2
     other = p2pledger("confidential", "verify", file, "--genesis", "11" * 32, "--json", *offline)
     assert (other.code, other.values["reason"]) == (1, "wrong_genesis")
     file.write_bytes(file.read_bytes()[:-1])

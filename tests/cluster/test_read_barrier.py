@@ -137,10 +137,10 @@ def test_http_gives_the_guarantee_or_an_error(cluster, monkeypatch):
         routes = f"proofs/holdings/broker-2/{CNY}?", "parties/broker-2/statement?first=2020-01-01&", "proofs/blocks/1?"
         for query in "consistency=linearizable", "min_height={}":
             query = query.format(height := pay(cluster))
-            assert check_holding(web.ask(f"/api/v1/{routes[0]}{query}")[1]).height >= height
+            assert check_holding(web.ask(f"/api/v1/{routes[0]}{query}")[1], None).height >= height
             assert height in [line["height"] for line in web.get(routes[1] + query)["lines"]]
         newest = cluster.ledger("broker-2").read_barrier()  # No block certifies its state.
-        assert check_holding(web.ask(f"/api/v1/{routes[0]}min_height={newest}")[1]).height >= height
+        assert check_holding(web.ask(f"/api/v1/{routes[0]}min_height={newest}")[1], None).height >= height
         monkeypatch.setattr(failover, "FAILOVER_TIMEOUT_S", 0.1)
         monkeypatch.setattr(freshness, "REACH_WITHIN_S", 0.1)
         cluster.cut(cluster.nodes[:1])

@@ -258,7 +258,7 @@ def test_a_restart_that_names_its_own_members_is_not_taken_on_trust(tmp_path: Pa
     proof = certified(genesis.restarted(restart), header, 4)
     assert check_finality(proof, forged.new_hash).header == header
     with pytest.raises(PeerFault, match="too few founders"):  # Its hash begins like the true one.
-        check_finality(proof)
+        check_finality(proof, None)
 
     file.write_bytes(genesis.encode())
     with pytest.raises(InvalidInput, match="too few founders"):

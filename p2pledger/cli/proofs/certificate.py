@@ -90,7 +90,7 @@ def check_file(path: Path, genesis_hash: TrustedGenesis, *, as_json: bool) -> No
 
     found = checked(path, lambda data: check_finality(data, genesis_hash), "p2pledger.verify.certificate/1", as_json)
     if as_json:
-        values = {"file": str(path), "ok": True, "genesis_known": genesis_hash is not None, **_values(found)}
+        values = {"file": str(path), "ok": True, "genesis_known": True, **_values(found)}
         emit("p2pledger.verify.certificate/1", values)
         return
     header, validators = found.header, found.validators
@@ -99,8 +99,7 @@ def check_file(path: Path, genesis_hash: TrustedGenesis, *, as_json: bool) -> No
     if found.certified != header:
         print(f"  as an ancestor of the block at height {found.certified.height}")
     print(f"  signed by {format_signers(found)}: {counted(len(found.signers), 'validator')} of {len(validators)}")
-    known = "as known here" if genesis_hash is not None else "compare it with the one that you know"
-    print(f"  genesis {found.genesis_hash.hex()} ({known})")
+    print(f"  genesis {found.genesis_hash.hex()} (as known here)")
 
 
 def format_signers(found: Finality) -> str:

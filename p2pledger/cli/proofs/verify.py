@@ -133,7 +133,8 @@ def known_genesis(text: str, directory: Path, accepted: list[str] | None = None)
     """Return the trust anchor for a verification: the genesis hash in ``text``, or else the directory's genesis.
 
     Unlike its hash alone, the genesis can also verify files from before a network restart. It comes with the blocks
-    that the directory has pinned or stored, and those that the user has ``accepted`` as HEIGHT:HASH.
+    that the directory has pinned or stored, and those that the user has ``accepted`` as HEIGHT:HASH. Raises
+    InvalidInput if there is neither.
     """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.trust_anchor import load_trust_anchor
@@ -147,7 +148,11 @@ def known_genesis(text: str, directory: Path, accepted: list[str] | None = None)
         return load_trust_anchor(directory, genesis, lambda sentence: echo(f"warning: {sentence}"), blocks)
     if accepted:
         raise InvalidInput("--accept-block needs the directory of a simplex network, and no genesis hash", code="usage")
-    return genesis or known_hash(text, directory)
+    if known := genesis or known_hash(text, directory):
+        return known
+    why = "anybody can found a network, and prove anything in it"
+    hint = "Give the genesis hash, which you get from a member and not from the file, or the network's --directory"
+    raise InvalidInput("the network that the file must belong to is not named", why=why, hint=hint, code="usage")
 
 
 def known_hash(text: str, directory: Path) -> bytes | None:

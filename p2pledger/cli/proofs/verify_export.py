@@ -18,7 +18,7 @@ def check_export(out: Path, known: TrustedGenesis, *, as_json: bool) -> None:
     verdicts, genesis_hash, block = found.verdicts, found.genesis_hash, found.block.hex()
     ok = all(verdict["ok"] for verdict in verdicts)
     if as_json:
-        about = {"genesis_hash": (genesis_hash or b"").hex(), "genesis_known": known is not None}
+        about = {"genesis_hash": (genesis_hash or b"").hex(), "genesis_known": True}
         emit(
             "p2pledger.verify.export/1",
             {"ok": ok, **about, "block": block, "signed_final": found.is_signed, "files": verdicts},
@@ -27,7 +27,7 @@ def check_export(out: Path, known: TrustedGenesis, *, as_json: bool) -> None:
         lines = [(each["file"], "proved" if each["ok"] else "NOT PROVED", each["sentence"]) for each in verdicts]
         print(table(("file", "verdict", ""), lines))
     if genesis_hash:
-        echo(f"genesis {genesis_hash.hex()} ({'as known here' if known else 'compare it with the one that you know'})")
+        echo(f"genesis {genesis_hash.hex()} (as known here)")
     if not found.is_signed:
         echo(f"this engine has no finality certificates: compare block {block} of height {found.height} with a node")
     if not ok:

@@ -214,7 +214,7 @@ def policies_set_by(transaction: Transaction) -> Iterator[tuple[bytes, Policy]]:
             yield operation.account, operation.policy
 
 
-def check_opening(data: bytes, genesis_hash: TrustedGenesis = None) -> Opening:
+def check_opening(data: bytes, genesis_hash: TrustedGenesis) -> Opening:
     """Return what a file proves. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raises PeerFault with a code of ``check_finality``, or ``not_settled``, ``wrong_subject``, ``invalid_proof``,

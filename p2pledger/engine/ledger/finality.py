@@ -308,7 +308,7 @@ def require_trusted(genesis: Genesis, trusted: TrustedGenesis, kind: str = "file
     raise PeerFault(what, why=why, hint=hint, code="wrong_genesis")
 
 
-def check_finality(data: bytes, genesis_hash: TrustedGenesis = None) -> Finality:
+def check_finality(data: bytes, genesis_hash: TrustedGenesis) -> Finality:
     """Verify a proof file and return its result. ``genesis_hash`` is the trusted genesis; None trusts the file's.
 
     An invalid proof raises PeerFault, with one of the codes ``malformed``, ``too_large``, ``unknown_version``,

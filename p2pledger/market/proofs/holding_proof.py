@@ -131,7 +131,7 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
     return row
 
 
-def check_holding(data: bytes, genesis_hash: TrustedGenesis = None) -> ProvedHolding:
+def check_holding(data: bytes, genesis_hash: TrustedGenesis) -> ProvedHolding:
     """Verify a holding proof, and return the holding. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raise PeerFault with a code of ``check_finality``, or ``bad_proof`` if a row is not under the final header's root,

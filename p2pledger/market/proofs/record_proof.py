@@ -63,7 +63,7 @@ def is_record_proof(data: bytes) -> bool:
     return data.startswith(_START)
 
 
-def check_record(data: bytes, genesis_hash: TrustedGenesis = None) -> ProvedRecord:
+def check_record(data: bytes, genesis_hash: TrustedGenesis) -> ProvedRecord:
     """Verify a record proof, and return the record. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raises PeerFault with a code of ``check_finality``, or ``bad_proof`` or ``wrong_subject``.

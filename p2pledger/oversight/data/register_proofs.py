@@ -91,7 +91,7 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
                 proof = FinalityProof(
                     genesis.encode(), tuple(turns[: max(0, header.epoch - 1)]), tuple(headers), finalisation
                 )
-                check_finality(proof.encode())
+                check_finality(proof.encode(), None)
                 return wanted, proof
         if finalisation and header.epoch == len(turns) + 1:
             turns.append(build_validator_proof(block.before, [header], Certificate.decode(finalisation)))

@@ -57,7 +57,7 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
 
 
 def _has_proved_rows(data: bytes, context: ReadContext) -> bool:
-    root = check_holding(data).finality.header.parent_state_root
+    root = check_holding(data, None).finality.header.parent_state_root
     rows = [verify(root, row) for row in HoldingProof.decode(data).rows]
     return all(context.read.version.get(table, key) == value for table, key, value in rows)
 

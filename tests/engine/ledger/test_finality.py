@@ -45,13 +45,13 @@ def test_every_block_of_six_epochs_can_be_shown_to_be_final() -> None:
 
 def test_the_certificate_of_a_descendant_is_as_good_even_one_of_a_later_epoch() -> None:
     for height, certified in ((2, 3), (1, 3), (3, 5), (1, 18), (6, 7)):
-        found = check_finality(CHAIN.proof(height, certified=certified).encode())
+        found = check_finality(CHAIN.proof(height, certified=certified).encode(), None)
         assert (found.header.height, found.certified.height) == (height, certified)
 
 
 def test_a_validator_set_proof_may_use_any_certified_block_of_its_epoch() -> None:
     turns = [CHAIN.turn(6), CHAIN.turn(7, up_to=9), CHAIN.turn(11)]
-    assert check_finality(CHAIN.proof(14, turns=turns).encode()).validators == set_of(4)
+    assert check_finality(CHAIN.proof(14, turns=turns).encode(), None).validators == set_of(4)
 
 
 def test_a_boundary_block_may_be_final_by_closing_blocks_which_are_no_part_of_the_chain_themselves() -> None:
@@ -64,7 +64,7 @@ def test_a_boundary_block_may_be_final_by_closing_blocks_which_are_no_part_of_th
         headers=tuple(item.encode() for item in (boundary, first, second)),
         certificate=finalisation(second).encode(),
     )
-    assert check_finality(closed.encode()).header == boundary
+    assert check_finality(closed.encode(), None).header == boundary
     assert check_refused(replace(closed, headers=closed.headers[1:])) == "closing_block"
     # A block of the next epoch on a closing block is nothing that anybody honest would sign.
     next_epoch = CHAIN.above(first, 3)

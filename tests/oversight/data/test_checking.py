@@ -109,7 +109,7 @@ def test_without_votes_it_names_the_block_to_compare(p2pledger: Command, walked:
     p2pledger(
         "report", "export", "ledger", "movements", "--to", 40, "--out", tmp_path, "--directory", walked.config.directory
     )
-    done = p2pledger("verify", "--export", tmp_path)
+    done = p2pledger("verify", "--export", tmp_path, "--directory", walked.config.directory)
     assert (done.code, "of height 40 with a node" in done.talk) == (0, True)
 
 

@@ -121,4 +121,4 @@ def test_a_proof_covers_the_observed_values(loan, rules, tmp_path):
     for left_out in filter(is_value, step[5]):
         records[at] = (*step[:5], tuple(each for each in step[5] if each != left_out), step[6])
         with pytest.raises(PeerFault, match="has no proof"):
-            check_trail(rewritten(records))
+            check_trail(rewritten(records), None)

@@ -96,7 +96,7 @@ def test_the_index_gives_the_same_trail_and_proof_as_executing_the_chain(market:
 def proof(market: Market, tmp_path_factory: pytest.TempPathFactory) -> bytes:
     path = tmp_path_factory.mktemp("trail") / "broker.trail"
     assert market.run("audit", "trail", "broker-6", "--proof", path).code == 0
-    assert check_trail(io.BytesIO(path.read_bytes())).finality.header.epoch >= 2
+    assert check_trail(io.BytesIO(path.read_bytes()), None).finality.header.epoch >= 2
     return path.read_bytes()
 
 
@@ -111,7 +111,7 @@ def test_damage_is_found(proof: bytes) -> None:
     places = random.Random(1).sample(range(len(proof)), 100)
     for data in (b"", proof + b"\n", *(flipped(proof, at) for at in places), *(proof[:at] for at in places)):
         with pytest.raises(PeerFault):
-            check_trail(io.BytesIO(data))
+            check_trail(io.BytesIO(data), None)
 
 
 @pytest.mark.slow
@@ -130,7 +130,7 @@ def test_no_flipped_bit_gives_another_trail_even_under_a_new_sum(proof: bytes) -
     for at in chance.choices(range(len(records)), [1 if each[0] == "header" else 10 for each in records], k=200):
         file = rewritten([*records[:at], forged(records[at]), *records[at + 1 :]])
         try:
-            check_trail(file)
+            check_trail(file, None)
         except PeerFault:
             refused += 1
         else:
@@ -144,7 +144,7 @@ def test_a_block_that_changed_a_holding_cannot_be_left_out(proof: bytes) -> None
     assert len(moving) >= 4
     for step in moving:
         with pytest.raises(PeerFault, match="omits"):
-            check_trail(rewritten([each for each in records if each is not step]))
+            check_trail(rewritten([each for each in records if each is not step]), None)
 
 
 def test_a_row_in_a_record_cannot_be_shown_as_absent(market: Market, tmp_path: Path) -> None:
@@ -161,7 +161,7 @@ def test_a_row_in_a_record_cannot_be_shown_as_absent(market: Market, tmp_path: P
             ("ends", first[0], last[0]),
         ]:
             with pytest.raises(PeerFault) as caught:
-                check_trail(rewritten([forged if each is end else each for each in records]))
+                check_trail(rewritten([forged if each is end else each for each in records]), None)
             assert caught.value.code == ("gap" if forged[0] == "ends" else "missing_row")
 
 
@@ -180,7 +180,7 @@ def test_a_transaction_cannot_be_forged(proof: bytes, code: str, forge: Callable
     [(index, signed, receipt, path)] = step[4]
     step[4] = [(index, *forge(signed, receipt), path)]
     with pytest.raises(PeerFault) as raised:
-        check_trail(rewritten(records))
+        check_trail(rewritten(records), None)
     assert raised.value.code == code
 
 
@@ -188,7 +188,7 @@ def test_a_transaction_cannot_be_forged(proof: bytes, code: str, forge: Callable
 def test_a_trail_cannot_be_passed_off_as_that_of_another(proof: bytes, account: str) -> None:
     _, *records = read_records(io.BytesIO(proof))
     with pytest.raises(PeerFault) as raised:
-        check_trail(rewritten([("trail", 1, "party", "broker-2", (genesis_account_id(account),), ()), *records]))
+        check_trail(rewritten([("trail", 1, "party", "broker-2", (genesis_account_id(account),), ()), *records]), None)
     assert raised.value.code == "wrong_subject"
 
 

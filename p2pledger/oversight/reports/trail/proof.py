@@ -305,7 +305,7 @@ def _step_record(
 # --- checking ---------------------------------------------------------------------------------------------------------
 
 
-def check_trail(file: IO[bytes], genesis_hash: TrustedGenesis = None) -> ProvedTrail:
+def check_trail(file: IO[bytes], genesis_hash: TrustedGenesis) -> ProvedTrail:
     """Verify a file against a trusted genesis hash. With None, the file's own genesis is accepted.
 
     Raises PeerFault with a code of ``check_finality``, or ``damaged``, ``bad_proof``, ``bad_signature``,
