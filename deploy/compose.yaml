@@ -11,6 +11,7 @@ services:
       - data:/var/lib/p2pledger
     ports:
       - "7400:7400"
+      - "7410:7410"
       - "127.0.0.1:7401:7401"
     restart: unless-stopped
     stop_grace_period: 60s

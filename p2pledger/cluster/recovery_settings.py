@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from p2pledger.client.access.directory import CONFIG_COPY_FILE
-from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.institution import Institution, with_fixed_index_port
 from p2pledger.engine.directory.config import CONFIG_FILE, ServerConfig, load_config, load_network
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.network.transport.listening import open_listeners
@@ -29,6 +29,7 @@ class SettingOptions:
 def recovered_config(institution: Institution, options: SettingOptions, report: Callable[[str], None]) -> ServerConfig:
     """Return the node's settings, those of their copy, or the defaults, with the options applied. It writes nothing."""
     card, folder, copy = institution.card, institution.node_folder, institution.directory / CONFIG_COPY_FILE
+    is_lost = not (folder / CONFIG_FILE).exists() and not copy.exists()
     if (folder / CONFIG_FILE).exists():
         config = load_config(folder)
     elif copy.exists():
@@ -39,6 +40,7 @@ def recovered_config(institution: Institution, options: SettingOptions, report: 
             config = replace(config, network="")
     else:
         config = ServerConfig(folder, card.name, *host_and_port(card.address), address=card.address, region=card.region)
+        config = replace(config, index=True)
         report(f"{folder / CONFIG_FILE} was lost, and there is no {copy}")
         report(f"not restored: {_describe_lost(options, options.address or card.address)}")
     listened_at_address = config.address and host_and_port(config.address) == (config.listen_host, config.listen_port)
@@ -48,14 +50,14 @@ def recovered_config(institution: Institution, options: SettingOptions, report: 
     names = ("address", "region", "metrics", "index", "keep_blocks", "from_snapshot")
     config = replace(config, **{name: value for name in names if (value := getattr(options, name)) is not None})
     load_network(config)
-    return config.check()
+    return (with_fixed_index_port(config) if is_lost else config).check()
 
 
 def _describe_lost(options: SettingOptions, address: str) -> str:
     defaults = (
         (options.listen, f"--listen (now {address})"),
         (options.metrics, "--metrics (now off)"),
-        (options.index, "--index (now off)"),
+        (options.index, "--no-index (now an index)"),
         (options.keep_blocks, "--keep (now all blocks)"),
     )
     lost = [text for given, text in defaults if given is None]

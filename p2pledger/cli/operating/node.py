@@ -53,8 +53,12 @@ def init(
     region: Annotated[str, typer.Option("--region", help="The region in which the node runs.")] = "",
     metrics: MetricsOption = "",
     index: Annotated[
-        bool, typer.Option("--index", help="Keep a history index, which past queries, reports and the explorer need.")
-    ] = False,
+        bool | None,
+        typer.Option(
+            "--index/--no-index",
+            help="Keep a history index, as a node does by default. Statements, reports and the explorer need it.",
+        ),
+    ] = None,
     member_key: MemberKeyOption = None,
     encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
@@ -92,7 +96,7 @@ def init(
         token=place,
         member_token=token_of(module, member_token, excluded) if member_token else None,
         metrics=metrics,
-        index=index,
+        index=index is not False,
     )
     _warn_without_node(card, {"--address": address, "--listen": listen, "--metrics": metrics, "--index": index})
     _show("init", made, as_json, card=str(directory / CARD_FILE))

@@ -58,7 +58,18 @@ if TYPE_CHECKING:
 
 
 NETWORK_JSON: Final = "network.json"
+_INDEX_PORT_OFFSET: Final = 10
+_MAX_PORT: Final = 65_535
 _DEFAULT_LISTEN_ADDRESS: Final = "127.0.0.1:7400"
+
+
+def with_fixed_index_port(config: ServerConfig) -> ServerConfig:
+    """Give a new node's index a port that a firewall can admit, if other machines can reach the node."""
+    host, port = config.listen_host, config.listen_port
+    is_local = host in ("localhost", "::1") or host.startswith("127.")
+    if not config.index or config.index_port or is_local or not 0 < port <= _MAX_PORT - _INDEX_PORT_OFFSET:
+        return config
+    return replace(config, index_port=port + _INDEX_PORT_OFFSET)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +116,8 @@ class Institution:
         config = ServerConfig(
             folder, card.name, *host_and_port(listen or card.address or _DEFAULT_LISTEN_ADDRESS), **settings
         )
-        config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
+        config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator)
+        config = with_fixed_index_port(config).check()
         with build_directory(directory, [member_key]) as built:
             if (member_token := member_token or token) and card.is_member and not member_key:
                 member = KeyFile(card.name, member_token.generate_for(card.name, "member"))

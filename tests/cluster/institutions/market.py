@@ -58,6 +58,8 @@ class Market:
         return p2pledger(*arguments, "-d", self.home / who)
 
     def init(self, name: str, *more: object) -> dict[str, Any]:
+        """An index costs a process, so only the nodes that ask for one keep it."""
+        more = more if "--index" in more else (*more, "--no-index")
         return self.at(
             name, "node", "init", name, "--listen" if "--kind" in more else "--address", self.address(), *more
         )
