@@ -1,5 +1,6 @@
 """Record dates and repo deadlines follow the register's calendar, unless their author names another or none."""
 
+import json
 from functools import partial
 
 import pytest
@@ -14,6 +15,9 @@ HOURS = {"opening_minute": "08:00", "settlement_minute": "12:00", "cut_off_minut
 DIVIDEND = {"by": "broker-8", "kind": "dividend", "asset": SHARE, "per": 1, "money": CASH, "amount": "2.00"}
 DIVIDEND |= {"record_day": "2031-03-05", "payment_day": "2031-03-07"}
 REPO = {"by": "broker-1", "other": "broker-2", "money": CASH, "eligible": f"{SHARE},5%", "publishers": "CSDC"}
+LOAN = {"contractType": "PAM", "contractRole": "RPA", "statusDate": "2031-03-03", "currency": CASH}
+LOAN |= {"initialExchangeDate": "2031-03-06", "maturityDate": "2033-03-03", "notionalPrincipal": "100"}
+LOAN |= {"nominalInterestRate": "0.03", "dayCountConvention": "A365", "cycleOfInterestPayment": "P1Y"}
 
 
 @pytest.fixture
@@ -38,13 +42,16 @@ def test_a_buyer_on_the_morning_after_the_record_date_gets_no_dividend(cluster):
 
 
 def test_a_serviced_bond_must_name_a_calendar_if_its_register_has_one(cluster):
-    terms = {"contractType": "PAM", "contractRole": "RPA", "statusDate": "2031-03-03", "currency": CASH}
-    terms |= {"initialExchangeDate": "2031-03-03", "maturityDate": "2033-03-03", "notionalPrincipal": "100"}
-    terms |= {"nominalInterestRate": "0.03", "dayCountConvention": "A365", "cycleOfInterestPayment": "P1Y"}
+    terms = {**LOAN, "statusDate": "2031-03-03", "initialExchangeDate": "2031-03-03", "maturityDate": "2031-03-07"}
     service = partial(cluster.ledger().market.service_bond, by="broker-8", asset=SHARE, per=1)
-    with pytest.raises(InvalidInput, match='"calendar": "EAST"'):
-        service(terms=Terms.read(terms).encode())
+    for utc in ({}, {"calendar": "NC"}, {"calendar": "MF"}):
+        with pytest.raises(InvalidInput, match='"calendar": "EAST"'):
+            service(terms=Terms.read({**terms, **utc}).encode())
     service(terms=Terms.read({**terms, "calendar": "EAST"}).encode()).check()
+
+    ledger = cluster.ledger()
+    cluster.fast_forward("71h")  # The record date, 6 March, has ended in the market, but not in UTC.
+    assert [each.status for each in ledger.client.actions(asset_id(SHARE)).statement.lines] == ["recorded"] * 2
 
 
 def test_only_a_new_record_without_a_stated_calendar_gets_the_registers(cluster):
@@ -83,3 +90,48 @@ def test_a_security_in_two_registers_has_one_record_time(cluster, p2pledger):
 
     with pytest.raises(InvalidInput, match="EAST and WEST"):
         ledger.market.agree_repo_terms(**REPO | {"eligible": f"{SHARE},5%; {ELSEWHERE},5%"})
+
+
+def test_a_contract_does_not_fall_due_at_midnight_utc(cluster, p2pledger, tmp_path):
+    loan = {**LOAN, "gracePeriod": "P1D"}
+    agree = partial(cluster.ledger().market.agree_contract, by="broker-1", other="broker-2")
+    with pytest.raises(InvalidInput, match='"calendar": "EAST"'):
+        agree(terms=Terms.read(loan).encode())
+    (file := tmp_path / "loan.json").write_text(json.dumps(loan))
+    command = ("contract", "agree", file, "--by", "broker-1", "--with", "broker-2", "-d", cluster.directory)
+    assert '"calendar": "EAST"' in p2pledger(*command).talk
+    file.write_text(json.dumps({**loan, "calendar": "EAST"}))
+    assert p2pledger(*command).code == 0
+
+
+def test_a_books_timetable_is_in_local_time(cluster, p2pledger, tmp_path):
+    ledger = cluster.ledger()
+    book = f'security = "{SHARE}", money = "{CASH}", tick = 0.01, lot = 1'
+    (file := tmp_path / "venues.toml").write_text(
+        '[venues.Harbour]\nsponsor = "CSDC"\nlei = "99990000000000000184"\ncountry = "AU"\n'
+        f"books.PLAIN = {{ {book} }}\n"
+        f'books.TIMED = {{ {book}, timetable = ["10:00 continuous", "16:00 closed"] }}\n'
+    )
+    applied = p2pledger("market", "venue", "apply", file, "-d", cluster.directory)
+    assert applied.code == 0, applied.talk + applied.data
+    assert {each.symbol: each.calendar for each in ledger.client.books().statement.lines} == {
+        "PLAIN": "",
+        "TIMED": "EAST",
+    }
+
+    amend = partial(ledger.operation, "set_book", venue="Harbour")
+    hours = "09:00 continuous, 15:00 closed"
+    assert amend(symbol="PLAIN", timetable=hours).calendar == "EAST"
+    assert amend(symbol="PLAIN", timetable=hours, calendar="").calendar == ""
+    assert amend(symbol="TIMED", timetable="").calendar == ""
+    assert amend(symbol="NEW", security=SHARE, money=CASH, tick="0.01", lot=1, timetable=hours).calendar == "EAST"
+
+
+def test_an_imported_trade_that_is_not_due_names_its_calendar(cluster, p2pledger, tmp_path):
+    header = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency,calendar\n"
+    row = f"T-1,2031-03-04,2031-03-06,broker-1,broker-2,{SHARE},10,100.00,{CASH},"
+    (file := tmp_path / "trades.csv").write_text(f"{header}{row}\n")
+    refused = p2pledger("import", file, "-d", cluster.directory)
+    assert (refused.code, "Give EAST in a column calendar" in refused.talk + refused.data) == (2, True)
+    file.write_text(f"{header}{row}EAST\n")
+    assert p2pledger("import", file, "-d", cluster.directory).code == 0

@@ -183,7 +183,7 @@ def balance(who: _Who, asset: _Asset, folder: _Folder = None, key: _Key = None, 
 @command
 def pay(
     who: _Who,
-    payee: Annotated[str, typer.Argument(metavar="PAYEE", help="A party, or key:HEX.")],
+    payee: Annotated[str, typer.Argument(metavar="PAYEE", help="A party, or key:HEX with the key's check digits.")],
     asset: _Asset,
     amount: _Amount,
     once: KeyOption = NO_KEY,
@@ -372,9 +372,10 @@ def mintette(
     from p2pledger.client.access.remote import RemoteNetwork, issuer_of
     from p2pledger.client.api.preparing.party_cache import fetch_names
     from p2pledger.engine.server.hosting.runner import Runner
+    from p2pledger.primitives.keys import parse_public_key
     from p2pledger.primitives.market.rscoin import scheme_id
     from p2pledger.services.rscoin.committee import address_text
-    from p2pledger.services.rscoin.party import KEY_PREFIX, asset_named, follow_bank_keys, key_named
+    from p2pledger.services.rscoin.party import asset_named, follow_bank_keys, key_named
     from p2pledger.services.rscoin.server import serve
 
     def announce(address: MintetteAddress) -> None:
@@ -386,8 +387,8 @@ def mintette(
             names = await fetch_names(client)
             money = asset_named(names, asset)
             issuer = await issuer_of(client, money) or b""
-            bank = KEY_PREFIX + bank_key if bank_key else issuer.hex()
-            scheme, key = scheme_id(client.genesis.network_id, money), await key_named(client, names, bank)
+            scheme = scheme_id(client.genesis.network_id, money)
+            key = parse_public_key(bank_key) if bank_key else await key_named(client, names, issuer.hex())
             keys = {key}
             if key in dict((await client.party(issuer)).policy[1]):  # Otherwise the ledger has not granted it.
                 client.start_task(lambda: follow_bank_keys(client, issuer, keys, key if bank_key else b""))

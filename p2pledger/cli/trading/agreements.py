@@ -84,6 +84,7 @@ def agree(
     sending: Sending,
     write_text: WriteTextOption = None,
     document: DocumentOption = None,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 
@@ -97,6 +98,7 @@ def agree(
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.checks.repeats import require_not_agreed
+    from p2pledger.client.api.preparing.register_calendars import confirm_contract_calendar
     from p2pledger.primitives.chain.versions import Gate
     from p2pledger.primitives.market.contracts import AgreeContract
     from p2pledger.primitives.market.repeats import with_derived_salt
@@ -111,6 +113,10 @@ def agree(
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     operation = cast("AgreeContract", with_derived_salt(operation))
     identifier = operation.id.hex()
+    with risk_scope(accept_risk):
+        read_view(
+            sending.directory, sending.node, lambda client, _: confirm_contract_calendar(client, operation), reader
+        )
     if not Gate.CONTRACTS_AGREED_ONCE.applies(remote.consortium.genesis.rules):
         read_view(sending.directory, sending.node, lambda client, _: require_not_agreed(client, operation), reader)
     if write_text or document:

@@ -1,7 +1,7 @@
 """The salts by which the ledger refuses the repeat of an operation that has a business reference.
 
-These are an instruction and a trading order with a ``reference``, a contract with a ``contractID``, and a seizure with
-its legal ``document``.
+These are an instruction and a trading order with a ``reference``, a contract with a ``contractID``, and a seizure or
+a partial freeze with its legal ``document``.
 
 The ledger refuses a used identifier, and an identifier follows from the sender and the salt. So a salt that follows
 from the reference and the terms makes a repeat fail with ``identifier_used``, under every rules version, whichever
@@ -36,7 +36,7 @@ SECOND_ROLES: Final = ("RPL", "PFL", "PF", "SEL")
 """One of each pair of opposite roles in a contract."""
 VIEWPOINT_TERMS: Final = ("contractRole", "creatorID", "counterpartyID", "contractDealDate", "statusDate")
 """The terms of a contract that depend on who books it, and when."""
-_SEIZURES: Final = (Power.CLAWBACK, Power.FORCED_TRANSFER)
+_CUMULATIVE_POWERS: Final = (Power.PARTIAL_FREEZE, Power.CLAWBACK, Power.FORCED_TRANSFER)
 
 
 def with_derived_salt(operation: Operation) -> Operation:
@@ -47,7 +47,7 @@ def with_derived_salt(operation: Operation) -> Operation:
         return replace(operation, salt=_order_salt(operation))
     if isinstance(operation, AgreeContract) and (salt := _contract_salt(operation)):
         return replace(operation, salt=salt)
-    if isinstance(operation, Order) and operation.power in _SEIZURES and any(operation.document):
+    if isinstance(operation, Order) and operation.power in _CUMULATIVE_POWERS and any(operation.document):
         return replace(operation, salt=_seizure_salt(operation))
     return operation
 

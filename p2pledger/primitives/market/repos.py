@@ -88,7 +88,9 @@ class AgreeRepoTerms(Operation):
     price_tolerance: Rate = NO_RATE + BILLION // 20
     """How far a price obtained in a close-out may be from the published one."""
     year_days: Annotated[int, within(360, 365)] = 365
-    """The day count basis: interest counts actual days over 360 or 365."""
+    """The day count basis: interest counts actual days over 360 or 365. A new agreement must state it,
+    unless its currency is AUD, CAD, CNY, GBP, HKD, JPY, NZD or SGD.
+    """
     calendar: Annotated[str, within(0, 16)] = ""
     """The calendar of business days and cut-offs. Empty for UTC days.
     Commands and the library default to the calendar of the collateral's register.

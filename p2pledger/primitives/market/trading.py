@@ -141,7 +141,9 @@ class SetBook(Operation):
     buy_lot: Annotated[int, fields.Amount("buy_lot", of="security", zero="none")] = 0
     """A larger lot for buy orders only."""
     quoted_per: Annotated[int, within(1, 1_000_000)] = 1
-    """The whole units for which a price is quoted: 100 for a bond that is quoted in percent."""
+    """The whole units for which a price is quoted: 100 for a bond that is quoted in percent. A new book must
+    state it for a bond, unless the bond's face value is from 20 to 500.
+    """
     reference_price: Price = 0
     """The previous closing price. 0 keeps the current value. Each close sets it to the last price."""
     price_limit: Rate = NO_RATE
@@ -151,7 +153,9 @@ class SetBook(Operation):
     members_only: bool = False
     """Whether only parties that the venue has admitted may trade."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar that the timetable follows. Without one, the timetable runs every day, in UTC."""
+    """The calendar that the timetable follows. Commands and the library default to the calendar of the security's
+    register. With an empty one, the timetable runs every day, in UTC.
+    """
     timetable: Annotated[tuple[PhaseChange, ...], within(0, 16), ASCENDING] = ()
     """The phases of a business day. Without a timetable a new book trades continuously."""
     changed_terms: ChangedTerms = ()
@@ -245,7 +249,7 @@ class EnterTradingOrder(Operation):
     """The quantity of the security. If the order replaces another, this includes the quantity already filled."""
     price: Price
     """The limit price, or the worst price for a market order. With 0, a market order is bounded by the book's price
-    limit.
+    limit, and is refused if there is none.
     """
     time_in_force: TimeInForce = TimeInForce.DAY
     """How long the order stays in the book. A market order is ioc or fok."""

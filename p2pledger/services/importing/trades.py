@@ -339,6 +339,8 @@ class Trades:
             )
         if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
             raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
+        if is_new and day > today and not (trade.by or trade.calendar):
+            self._require_no_market(trade)
         if day < today and calendar.is_business_day(day):
             if market.now_ms > expiry_ms(calendar, day):
                 cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
@@ -351,6 +353,12 @@ class Trades:
             settlement_day(calendar, day, market.now_ms, market.rules_version)
         except Refused as refused:
             raise BadCell("settlement_date", f"{reason_message(refused.reason).rstrip('.')} ({refused.rule})") from None
+
+    def _require_no_market(self, trade: ImportedTrade) -> None:
+        """A row of both sides gets no default calendar, since both firms' imports must give the same draft any day."""
+        if name := self._market.register_calendar(trade.asset).name:
+            effect = "the trade would settle at midnight UTC, outside its market's days and hours"
+            raise BadCell("calendar", f"{effect}. Give {name} in a column calendar, or under [defaults] in a mapping")
 
     async def check_funds(self, free: Mapping[Position, int]) -> None:
         """Simulate the trades that will settle at once, in the order of ``enter``, and refuse those that stay short.

@@ -20,7 +20,7 @@ from p2pledger.client.api.sending.signing import keys_for, policy_keys
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.keys import Keypair, parse_public_key
 from p2pledger.primitives.market.rscoin import scheme_id
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names, parse_scalar
@@ -40,14 +40,21 @@ async def account_named(client: Client, names: Names, who: str) -> bytes:
 
 
 async def key_named(client: Client, names: Names, who: str) -> bytes:
-    """Return the key of ``key:HEX``, or the only key of a party's account."""
+    """Return the key of ``key:HEX``, or the only key of a party's account.
+
+    Notes of a mistyped key are lost for good, so a key needs its check digits. Raises InvalidInput ``bad_key``.
+    """
     if who.startswith(KEY_PREFIX):
-        return bytes(parse_scalar(fields.PublicKey("key"), who.removeprefix(KEY_PREFIX), Names()))
+        key = parse_public_key(who.removeprefix(KEY_PREFIX))
+        if "-" not in who:
+            hint = "Ask the payee for the line 'for policy' of 'p2pledger keys show', or Keypair.checked_public_key"
+            raise InvalidInput(f"key {key.hex()} has no check digits", hint=hint, code="bad_key")
+        return key
     keys = await policy_keys(client, await account_named(client, names, who))
     if len(keys) != 1:
         raise InvalidInput(
             f"the account of {who} does not have exactly one key",
-            hint="Ask for its key, and write key:HEX",
+            hint="Ask for its key with the check digits, and write key:HEX",
             code="no_single_key",
         )
     return keys[0]

@@ -16,6 +16,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
+from p2pledger.client.api.checks.conventions import require_unit_quotes
 from p2pledger.client.api.preparing.amendments import describe_dropped_items
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
@@ -263,6 +264,13 @@ class Plan:
                 assets = {"security": asset_text(securities[-1]), "money": asset_text(money)}
                 terms = book_terms(present.get(symbol), self._names)
                 wanted = book_of(venue, symbol, {**fields, **assets}, self._names, () if self._prune else terms)
+                has_timetable = bool(terms) and bool(present[symbol].timetable)
+                if wanted.timetable and "calendar" not in fields and (self._prune or not has_timetable):
+                    wanted = replace(wanted, calendar=self._market.register_calendar(wanted.security).name)
+                    if not wanted.calendar and self._file.calendars:
+                        raise BadCell("calendar", 'name the calendar of the timetable, or give "" for UTC days')
+                if "quoted_per" not in fields and (not terms or wanted.quoted_per != present[symbol].quoted_per):
+                    await require_unit_quotes(self._client, wanted.security)
                 if wanted.calendar not in self._bad_calendars:
                     books = Books(TableReader(self._tables))
                     wanted, change = book_change(books, wanted, present.get(symbol), self._names)

@@ -45,7 +45,7 @@ late = "move"
 """
 BOOKS = f"""
 accounts = ["broker-1"]
-books.TEST = {{ security = "{SHARE}", timetable = ["00:00 call"] }}
+books.TEST = {{ security = "{SHARE}", calendar = "", timetable = ["00:00 call"] }}
 books.TIMED = {{ security = "{SHARE}", calendar = "X", timetable = ["09:00 call", "10:00 closed"] }}
 """
 FILE = DEFAULTS + CALENDAR + venue("Harbour", 1, BOOKS, has_key=False)

@@ -6,10 +6,12 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.market.contracts import AgreeContract
+    from p2pledger.primitives.market.trading import EnterTradingOrder
     from p2pledger.primitives.schema.schemas import Operation
 
 ANNOUNCING: Final = frozenset(
@@ -23,7 +25,10 @@ ANNOUNCING: Final = frozenset(
         "WithdrawAction",
     }
 )
-DATED: Final = frozenset({"AgreeRepoTerms", "AnnounceAction", "AnnounceReorganisation", "CallVote", "ServiceBond"})
+DATED: Final = frozenset(
+    {"AgreeContract", "AgreeRepoTerms", "AnnounceAction", "AnnounceReorganisation", "CallVote", "ServiceBond"}
+)
+_WITH_CONVENTIONS: Final = frozenset({"AgreeRepoTerms", "SetBook"})
 BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})
 PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})
 """The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""
@@ -42,7 +47,12 @@ async def with_confirmed_terms(
 
         await confirm_unit_prices(client, operations)
     await require_safe_bids(client, operations)
+    await require_bounded_sales(client, operations)
     await require_no_mirror(client, operations)
+    if not _WITH_CONVENTIONS.isdisjoint(kinds):
+        from p2pledger.client.api.checks.conventions import require_conventions
+
+        await require_conventions(client, operations, written)
     if not DATED.isdisjoint(kinds):
         from p2pledger.client.api.preparing.register_calendars import with_register_calendars
 
@@ -74,6 +84,18 @@ async def require_no_mirror(client: Client, operations: Sequence[Operation]) -> 
 
         for each in contracts:
             await require_not_agreed(client, each)
+
+
+async def require_bounded_sales(client: Client, operations: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``missing_field`` for a sale at any price. The ledger refuses only such a purchase."""
+    orders = [cast("EnterTradingOrder", each) for each in operations if type(each).__name__ == "EnterTradingOrder"]
+    for book in {order.book for order in orders if not order.price and order.side.name == "SELL"}:
+        from p2pledger.client.api.preparing.book_names import fetch_book_by_id
+
+        if not (await fetch_book_by_id(client, book)).price_limit:
+            why = "the book has no price limit, so the order would sell at any price"
+            hint = "Give the lowest price that you accept"
+            raise InvalidInput("a market sale needs a price", why=why, hint=hint, code="missing_field")
 
 
 async def require_safe_bids(client: Client, operations: Sequence[Operation]) -> None:

@@ -49,8 +49,11 @@ async def confirm_unit_prices(client: Client, operations: Sequence[Operation]) -
 async def find_percent_prices(client: Client, operations: Sequence[Operation]) -> list[str]:
     """Return a warning for each price that looks like a percentage. It takes at most two requests."""
     prices = [found for each in operations if (found := _price_in(each)) and found[1] <= _MAX_PERCENT]
-    if not prices:
-        return []
+    return await explain_doubtful_prices(client, prices) if prices else []
+
+
+async def explain_doubtful_prices(client: Client, prices: Sequence[tuple[bytes, Decimal]]) -> list[str]:
+    """Return a warning for each price of a security's unit that looks like a percentage."""
     assets = list({asset for asset, _ in prices})
     answers = await client.read_shared(ViewAnswer, [("view", ("face_values", (asset, b""))) for asset in assets])
     face_values: dict[bytes, Decimal] = {}

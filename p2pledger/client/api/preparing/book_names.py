@@ -21,8 +21,9 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, EnterTradingOrder, HaltBook, SetBookPhase, book_id
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import NamedBook, Names, parse_scalar
+from p2pledger.primitives.responses.matching import DefaultCalendar
 from p2pledger.primitives.responses.trading import BookLine, BookList, TradingOrderLine, TradingOrders
-from p2pledger.primitives.schema.fields import Account, Reference, Text
+from p2pledger.primitives.schema.fields import Account, AssetName, Reference, Text
 from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ async def fetch_trading_orders(client: Queries, names: Names, who: str, book: st
 async def resolve_book(client: Queries, names: Names, name: str | bytes) -> BookLine:
     """Return the book of a name. Raises InvalidInput ``unknown_book``, ``unknown_account`` or ``ambiguous``."""
     if not isinstance(name, str) or is_full_id(name):
-        return await _fetch_book_by_id(client, parse_scalar(Reference("book"), name, names))
+        return await fetch_book_by_id(client, parse_scalar(Reference("book"), name, names))
     symbol, at, venue = name.strip().partition("@")
     if at and not venue:
         raise InvalidInput(f"the book {name!r} lacks its venue", hint="Write SYMBOL@VENUE", code="bad_field")
@@ -81,7 +82,7 @@ async def resolve_book(client: Queries, names: Names, name: str | bytes) -> Book
     # A venue can choose a symbol that copies a printed prefix, so neither wins. Short symbols are often digits.
     if is_prefix(symbol) and not at and (not lines or len(symbol) >= 8):
         begun = {each.id for each in (await client.identifiers("book", symbol)).statement.lines}
-        lines += [await _fetch_book_by_id(client, each) for each in sorted(begun - {line.book for line in lines})]
+        lines += [await fetch_book_by_id(client, each) for each in sorted(begun - {line.book for line in lines})]
     if len(lines) > 1:
         error = ambiguous_prefix_error(name, "books", [(line.book, book_name(names, line)) for line in lines])
         error.hint = f"Name the venue too, as in {book_name(names, lines[0])}"
@@ -100,7 +101,7 @@ async def _fetch_book_by_symbol(client: Queries, venue: bytes, symbol: str) -> B
     return line if line.symbol == symbol and line.phase != "delisted" else None
 
 
-async def _fetch_book_by_id(client: Queries, identifier: bytes) -> BookLine:
+async def fetch_book_by_id(client: Queries, identifier: bytes) -> BookLine:
     try:
         return (await client.view(BookLine, "book_terms", identifier)).statement
     except RequestFailed as refusal:
@@ -115,7 +116,7 @@ async def names_with_books(client: Queries, names: Names, operations: Iterable[O
     named = {one.book for one in operations if isinstance(one, EnterTradingOrder | SetBookPhase | HaltBook)}
     for identifier in named - books.keys():
         with suppress(InvalidInput):
-            line = await _fetch_book_by_id(client, identifier)
+            line = await fetch_book_by_id(client, identifier)
             books[identifier] = NamedBook(book_name(names, line), line.security, line.money, line.quoted_per)
     return replace(names, order_books=books) if named else names
 
@@ -160,7 +161,7 @@ async def with_trading_fields(
     given = dict(fields)
     match operation.replace("-", "_"):
         case "set_book":
-            return _with_split_timetable(given)
+            return await _with_calendar(client, names, _with_split_timetable(given))
         case "set_book_phase" | "halt_book" if "book" in given:
             book = await resolve_book(client, names, given["book"])
             return {"by": book.venue, **given, "book": book.book}
@@ -184,6 +185,20 @@ def _with_split_timetable(given: dict[str, Any]) -> dict[str, Any]:
     if isinstance(timetable, str) and re.match(r" *[0-9:]+ +[A-Za-z]", timetable):  # As 'book show' prints it.
         given["timetable"] = [entry.split() for entry in re.split("[,;]", timetable)]
     return given
+
+
+async def _with_calendar(client: Queries, names: Names, given: dict[str, Any]) -> dict[str, Any]:
+    """A book's first timetable follows the calendar of its security's register, and the calendar ends with it."""
+    if given.get("timetable") is None or given.get("calendar") is not None or not {"venue", "symbol"} <= given.keys():
+        return given
+    if not given["timetable"]:
+        return {**given, "calendar": ""}
+    symbol = parse_scalar(Text("symbol", 1, MAX_SYMBOL_BYTES), given["symbol"], names)
+    book = await _fetch_book_by_symbol(client, resolve_account(names, given["venue"]), symbol)
+    if book.timetable if book else "security" not in given:
+        return given
+    security = book.security if book else parse_scalar(AssetName("security"), given["security"], names)
+    return {**given, "calendar": (await client.view(DefaultCalendar, "default_calendar", security)).statement.name}
 
 
 async def _resolve_order_field(client: Queries, names: Names, given: Mapping[str, Any], field: str) -> bytes:

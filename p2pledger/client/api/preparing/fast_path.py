@@ -18,7 +18,13 @@ from dataclasses import field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
-from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, DATED, PRICING, require_safe_bids
+from p2pledger.client.api.checks.confirmed_terms import (
+    ANNOUNCING,
+    DATED,
+    PRICING,
+    require_bounded_sales,
+    require_safe_bids,
+)
 from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW, OPEN_ESCROW
 from p2pledger.client.api.checks.upgrade_risks import UPGRADE_OPERATIONS
 from p2pledger.client.api.client import Client
@@ -151,7 +157,7 @@ def _is_plain_amendment(name: str) -> bool:
 @lru_cache(1_024)
 def _is_eligible(name: str) -> bool:
     plan, kind = lookup_plan(name), operation_kind(name)
-    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, *ANNOUNCING, OPEN_ESCROW, FULFIL_ESCROW):
+    if kind.amends or kind.__name__ in (*UPGRADE_OPERATIONS, *ANNOUNCING, *DATED, OPEN_ESCROW, FULFIL_ESCROW):
         return False
     return plan.is_self_contained or name == _ORDER
 
@@ -188,7 +194,9 @@ class FastPath:
                 prepared = await self._without_former_keys(_without_invalid_keys(prepared), base)
                 built = [call for call in prepared if call]
                 await self._check_prices(built)
-                await require_safe_bids(self._client, [operation for call in built for operation in call.operations])
+                operations = [operation for call in built for operation in call.operations]
+                await require_safe_bids(self._client, operations)
+                await require_bounded_sales(self._client, operations)
                 await self._add_expected_terms(built)
                 await self._find_signers(built)
                 await self._find_keys(built, lookups)

@@ -17,17 +17,22 @@ from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
 from p2pledger.primitives.market.ballots import CallVote
+from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.repos import AgreeRepoTerms
+from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.matching import DefaultCalendar
 from p2pledger.primitives.schema.amendments import key_of
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
+    from p2pledger.client.api.reading.queries import Queries
     from p2pledger.primitives.schema.schemas import Operation
 
 _Dated: TypeAlias = AnnounceAction | AnnounceReorganisation | CallVote | AgreeRepoTerms
 _INSTRUMENT_BYTES: Final = 12
+_UTC_CALENDARS: Final = ("NC", "MF")
+"""The standard calendars of ACTUS, which have no time zone."""
 
 
 async def with_register_calendars(
@@ -42,26 +47,45 @@ async def with_register_calendars(
     done = list(operations)
     chosen: dict[bytes, str] = {}
     for at, (operation, fields) in enumerate(zip(operations, written, strict=True)):
-        if isinstance(operation, ServiceBond):
-            await _confirm_bond_calendar(client, operation)
+        if isinstance(operation, AgreeContract | ServiceBond):
+            await confirm_contract_calendar(client, operation)
         if not isinstance(operation, _Dated):
             continue
         subject = operation.id if isinstance(operation, AgreeRepoTerms) else _assets(operation)[0][:_INSTRUMENT_BYTES]
-        if fields.get("calendar") is None and not await _has_record(client, operation):
+        if fields.get("calendar") is None and not await has_record(client, operation):
             calendar = chosen[subject] if subject in chosen else await _fetch_calendar(client, _assets(operation))
             done[at] = operation = replace(operation, calendar=calendar)
         chosen.setdefault(subject, operation.calendar)
     return done
 
 
-async def _confirm_bond_calendar(client: Client, bond: ServiceBond) -> None:
-    """A bond's calendar is one of its signed terms, so it gets no default. The ledger refuses malformed terms."""
+async def confirm_contract_calendar(client: Queries, contract: AgreeContract | ServiceBond) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for terms with UTC days in a market that has a calendar.
+
+    The calendar is one of the signed terms, so it gets no default.
+    """
+    terms = _read_terms(contract.terms)
+    if not terms or terms.get("calendar", "NC") not in _UTC_CALENDARS:
+        return
+    if isinstance(contract, ServiceBond):
+        asset, effect = contract.asset, "the bond's record dates would end"
+    else:
+        try:
+            asset, effect = asset_id(str(terms.get("currency"))), "payments would fall due"
+        except InvalidInput:  # The ledger refuses such terms.
+            return
+    if name := await _fetch_calendar(client, [asset]):
+        risk = f"the terms name no calendar of the ledger, so {effect} at midnight UTC"
+        confirm_risk(risk, f'Name the register\'s calendar in the terms: "calendar": "{name}"')
+
+
+def _read_terms(encoded: bytes) -> dict[object, object]:
+    """Return a contract's terms by name; none if they are malformed, which the ledger refuses."""
     with suppress(PeerFault):
-        match decode(bond.terms, limit_bytes=len(bond.terms), what="terms"):
-            case (_, tuple(terms)) if all(each[:1] != ("calendar",) for each in terms if isinstance(each, tuple)):
-                if name := await _fetch_calendar(client, [bond.asset]):
-                    risk = "the terms name no calendar, so the bond's record dates would end at midnight UTC"
-                    confirm_risk(risk, f'Add its register\'s calendar to the terms: "calendar": "{name}"')
+        match decode(encoded, limit_bytes=len(encoded), what="terms"):
+            case (_, tuple(terms)):
+                return {each[0]: each[1] for each in terms if isinstance(each, tuple) and len(each) == 2}
+    return {}
 
 
 def _assets(operation: _Dated) -> Sequence[bytes]:
@@ -70,7 +94,7 @@ def _assets(operation: _Dated) -> Sequence[bytes]:
     return operation.assets if isinstance(operation, CallVote) else [operation.asset]
 
 
-async def _has_record(client: Client, operation: _Dated) -> bool:
+async def has_record(client: Client, operation: Operation) -> bool:
     """An amendment keeps its record's calendar. One of a record that the client may not read has only first terms."""
     if not operation.amends:
         return False
@@ -80,7 +104,7 @@ async def _has_record(client: Client, operation: _Dated) -> bool:
     return not isinstance(terms, RequestFailed) and bool(terms)
 
 
-async def _fetch_calendar(client: Client, assets: Sequence[bytes]) -> str:
+async def _fetch_calendar(client: Queries, assets: Sequence[bytes]) -> str:
     by_register = {asset[_INSTRUMENT_BYTES:]: asset for asset in assets}
     answers = [await client.view(DefaultCalendar, "default_calendar", asset) for asset in by_register.values()]
     first, *others = sorted({answer.statement.name for answer in answers})

@@ -42,7 +42,7 @@ from typing import Final
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.checks.confirmed_terms import require_safe_bids
+from p2pledger.client.api.checks.confirmed_terms import require_bounded_sales, require_safe_bids
 from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
 from p2pledger.client.api.features.executions import Executions
 from p2pledger.client.api.outcomes import Outcome
@@ -308,11 +308,13 @@ class Rounds:
         entered = await trading_order(market, message, request.account, salt, request.target, now_ms)
         if message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend):
             await self._require_no_original(request, entered)
-        if entered.time_in_force is TimeInForce.GTC:
-            try:
+        try:
+            if not entered.price:
+                await require_bounded_sales(market.client, [entered])
+            elif entered.time_in_force is TimeInForce.GTC:
                 await require_safe_bids(market.client, [entered])
-            except InvalidInput as error:
-                raise Refusal(Cause.UNSUPPORTED, f"{error.what}. {error.hint}") from None
+        except InvalidInput as error:
+            raise Refusal(Cause.UNSUPPORTED, f"{error.what}. {error.hint}") from None
         request.record = entered.id
         return entered
 
