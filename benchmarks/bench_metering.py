@@ -1,10 +1,11 @@
 """The cost of metering an application, and the latency of one member beside another's flood of heavy calls.
 
-    python benchmarks/bench_metering.py cost       processor time of a ticket's call, with and without metering
+    python benchmarks/bench_metering.py cost       processor time of a ticket's call and wake-up, against a release
     python benchmarks/bench_metering.py flood      latency on four validators; it needs an idle machine
 
-``cost`` executes the same blocks under rules version 9, which runs the code as release 0.7.0 does, and under the newest
-rules, in alternating runs. Metering must cost at most a tenth more. In ``flood`` the median must be at most 0.3 s.
+``cost`` runs the ticket example in release 0.7.0, which it builds once, and in this checkout, in alternating runs. Each
+side has its newest rules, so only ours meters. It must cost at most a tenth more. In ``flood`` the median must be at
+most 0.3 s.
 """
 
 from __future__ import annotations
@@ -13,21 +14,17 @@ import argparse
 import statistics
 import sys
 import tempfile
-import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from itertools import count
 from pathlib import Path
+from subprocess import PIPE, Popen
 from typing import Final
 
 import trio
+from against_release import REPOSITORY, core_of, python_in, source_of
 
 import p2pledger
-from p2pledger.primitives.chain.versions import NEWEST_RULES
-from p2pledger.validation import Sandbox
 
-TICKETS: Final = f"{Path(__file__).parents[1] / 'examples/tickets.py'}:Tickets"
-CASH: Final = "EUR@BANK"
-_BLOCK_CALLS: Final = 500
 _MAX_COST_RATIO: Final = 1.1
 _MAX_MEDIAN_S: Final = 0.3
 _HEAVY: Final = """
@@ -45,24 +42,31 @@ _HEAVIEST: Final = {"rows": 990, "rounds": 30_000}
 """The arguments of a call that takes nearly all of its steps."""
 
 
-def measure_cost(runs: int) -> bool:
-    times_us: dict[int, list[float]] = {9: [], NEWEST_RULES: []}
-    blocks = {}
-    for rules in times_us:
-        sandbox = Sandbox(["alice"], {CASH: 10**9}, application=TICKETS, rules=rules, check_determinism=False)
-        calls = [sandbox.sign_call("buy", by="alice", seat=f"S{n}", pay={CASH: 25}) for n in range(_BLOCK_CALLS)]
-        blocks[rules] = sandbox, sandbox.build(calls)
-    for _ in range(runs):
-        for rules, (sandbox, block) in blocks.items():
-            chain, began_s = sandbox.copy(), time.process_time()
-            result = super(Sandbox, chain).execute(block)  # A node does not run the invariants.
-            times_us[rules].append((time.process_time() - began_s) * 1e6 / _BLOCK_CALLS)
-            assert not result.refused()
-    plain_us, metered_us = map(statistics.median, times_us.values())
-    print(
-        f"a call takes {plain_us:.0f} us without metering, and {metered_us:.0f} us with it: {metered_us / plain_us:.2f}"
-    )
-    return metered_us <= _MAX_COST_RATIO * plain_us
+def measure_cost(release: str, runs: int) -> bool:
+    sources = source_of(release), REPOSITORY
+    for source in sources:
+        core_of(source)
+    with ExitStack() as stack:
+        commands = (python_in(source, str(Path(__file__).with_name("metering_worker.py"))) for source in sources)
+        workers = [stack.enter_context(Popen(each, stdin=PIPE, stdout=PIPE, text=True)) for each in commands]
+        rounds = [[run_once(worker) for worker in workers] for _ in range(1 + runs)][1:]  # The first warms up.
+    ratios = []
+    for column, name in enumerate(("call", "wake-up")):
+        theirs_us, ours_us = (statistics.median(each[side][column] for each in rounds) for side in (0, 1))
+        ratios.append(statistics.median(ours[column] / theirs[column] for theirs, ours in rounds))
+        print(
+            f"a {name} takes {theirs_us:.0f} us in {release}, and {ours_us:.0f} us here; median ratio {ratios[-1]:.2f}"
+        )
+    return max(ratios) <= _MAX_COST_RATIO
+
+
+def run_once(worker: Popen[str]) -> list[float]:
+    assert worker.stdin
+    assert worker.stdout
+    print(file=worker.stdin, flush=True)
+    if not (line := worker.stdout.readline()):
+        sys.exit("bench_metering: a worker has failed")
+    return [float(each) for each in line.split()]
 
 
 async def measure_flood(validators: int, in_flight: int, seconds: float) -> bool:
@@ -101,13 +105,14 @@ async def measure_flood(validators: int, in_flight: int, seconds: float) -> bool
 def main() -> int:
     parser = argparse.ArgumentParser(description="The cost of metering, and fairness between an application's callers.")
     parser.add_argument("what", choices=("cost", "flood"))
+    parser.add_argument("--release", default="fe8463c5", help="for cost: a commit, or a folder with an optimised core")
     parser.add_argument("--runs", type=int, default=15, help="blocks of each kind, for cost")
     parser.add_argument("--validators", type=int, default=4)
     parser.add_argument("--in-flight", type=int, default=1_000, help="heavy calls that wait at any time")
     parser.add_argument("--seconds", type=float, default=20)
     options = parser.parse_args()
     if options.what == "cost":
-        return not measure_cost(options.runs)
+        return not measure_cost(options.release, options.runs)
     return not trio.run(measure_flood, options.validators, options.in_flight, options.seconds)
 
 
