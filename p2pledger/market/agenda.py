@@ -42,7 +42,7 @@ from p2pledger.market.conditions.reorganisations import (
     must_wait,
     put_conversion,
 )
-from p2pledger.market.conditions.wake_up_queue import move_wake_ups, next_task_ms, take_wake_up
+from p2pledger.market.conditions.wake_up_queue import move_wake_ups, next_task_ms, next_wake_up_ms, take_wake_up
 from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault, suppress_rule_errors
 from p2pledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
@@ -136,9 +136,9 @@ def _run_tasks(branch: core.Branch, block: BlockContext, in_bulk: bool) -> Sched
     spent, wake_up_cost = budget, 0
     if not _is_paused(branch, block):
         spent = _run_queue(branch, block, run, budget, in_bulk)
-        while _may_wake(block, run, wake_up_cost) and (item := take_wake_up(branch, block.time_ms)):
-            wake_up_cost += run.task(item)
-            spent += _run_queue(branch, block, run, budget - spent, in_bulk)  # Its payments may have released some.
+        if next_wake_up_ms(branch) is not None:
+            wake_up_cost, released_cost = _run_wake_ups(branch, block, run, budget - spent, in_bulk)
+            spent += released_cost
     if block.has(Gate.NO_FAULT_NO_PENALTY):
         books = Books(branch)
         note_block(books, block, waited_since_ms, next_due_ms(branch))
@@ -179,11 +179,26 @@ def _run_queue(branch: core.Branch, block: BlockContext, run: _Run, budget: int,
     return spent
 
 
-def _may_wake(block: BlockContext, run: _Run, cost: int) -> bool:
-    """Return whether a block has room for another wake-up, after those of this cost."""
-    parameters = block.spec.parameters
-    has_steps = block.steps.by_tasks < WAKE_UP_STEPS_PER_MS * parameters.view_timeout_ms
-    return has_steps and cost < parameters.due_per_block and not run.is_paused
+def _run_wake_ups(branch: core.Branch, block: BlockContext, run: _Run, left: int, in_bulk: bool) -> tuple[int, int]:
+    """Run the due wake-ups within their budgets. Return their cost, and that of the tasks which they have released.
+
+    A wake-up's payment may make a task of the ledger due. That runs next, within the budget ``left``.
+    """
+    parameters, now = block.spec.parameters, block.time_ms.to_bytes(8)
+    max_steps, cost, spent = WAKE_UP_STEPS_PER_MS * parameters.view_timeout_ms, 0, 0
+    while not run.is_paused:
+        page = branch.scan(Table.DUE, limit=1)
+        first_task = page[0][0] if page else b""
+        if first_task and first_task[:8] <= now and spent < left:
+            spent += _run_queue(branch, block, run, left - spent, in_bulk)
+            if next_wake_up_ms(branch) is None:  # One of them may have begun a migration.
+                break
+            continue
+        has_room = cost < parameters.due_per_block and block.steps.by_tasks < max_steps
+        if not has_room or (item := take_wake_up(branch, block.time_ms, first_task)) is None:
+            break
+        cost += run.task(item)
+    return cost, spent
 
 
 def _run_in_stop(branch: core.Branch, block: BlockContext, run: _Run, *, is_resuming: bool) -> ScheduledTasksResult:

@@ -62,26 +62,28 @@ def move_wake_ups(branch: core.Branch) -> int:
     return 1
 
 
-def take_wake_up(branch: core.Branch, time_ms: int) -> DueItem | None:
-    """Dequeue the first wake-up, if it is due at this time and no task of the ledger precedes it."""
-    if (task := _first_task(branch)) is None or (item := DueItem.of(task)).time_ms > time_ms:
+def take_wake_up(branch: core.Branch, time_ms: int, below: bytes) -> DueItem | None:
+    """Dequeue the first wake-up, if it is due at this time and has a lower key than the task ``below``, if any.
+
+    The caller has checked that the queue does not stand still.
+    """
+    if not (page := branch.scan(QueuedWakeUp.table, _PREFIX, limit=1)):
         return None
-    if (page := branch.scan(Table.DUE, limit=1)) and page[0][0] < task:
+    task = page[0][0][_TASK]
+    if (due_ms := int.from_bytes(task[:8])) > time_ms or (below and below < task):
         return None
-    branch.delete(QueuedWakeUp.table, QueuedWakeUp.key(task))
-    return item
+    branch.delete(QueuedWakeUp.table, page[0][0])
+    return DueItem(due_ms, DueKind.WAKE_APPLICATION, task[9:])
 
 
 def next_wake_up_ms(state: Readable) -> int | None:
     """Return the time of the first wake-up, or None if the queue is empty or stands still."""
-    return None if (task := _first_task(state)) is None else DueItem.of(task).time_ms
+    page = state.scan(QueuedWakeUp.table, _PREFIX, limit=1)
+    if not page or is_migrating(Books(state)) or is_stopped(state):
+        return None
+    return DueItem.of(page[0][0][_TASK]).time_ms
 
 
 def next_task_ms(state: Readable) -> int | None:
     """Return the time of the first scheduled task in either queue, or None."""
     return min((each for each in (next_due_ms(state), next_wake_up_ms(state)) if each is not None), default=None)
-
-
-def _first_task(state: Readable) -> bytes | None:
-    page = state.scan(QueuedWakeUp.table, _PREFIX, limit=1)
-    return None if not page or is_migrating(Books(state)) or is_stopped(state) else page[0][0][_TASK]
