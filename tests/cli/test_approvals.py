@@ -304,7 +304,7 @@ def test_a_step_is_described_by_the_terms_that_it_signs(cluster, tmp_path):
         repeat = ann.draft_of([payment(1), ("instruct", {**terms, "legs": legs(2)})])
         assert f"delivers 900 Government bond ({BOND})" in ann.request_approval([repeat, affirm]).descriptions[1]
 
-        request = ann.request_approval([affirm])
+        request = ann.request_approval([affirm], once="again")
         ledger.do("correct_instruction", instruction=theirs, by=BUYER, legs=legs(9)).check()
         changed = ben.approval(request.id)
         assert (changed.totals, "delivers" in changed.text()) == ((), False)
@@ -337,7 +337,7 @@ def test_a_draft_is_in_one_request_only(cluster, clerks, tmp_path):
         with pytest.raises(Refused, match=f"step 2 is already pending in {first[:16]}"):
             ben.request_approval([payment(2), rent])
         ben.reject(ben.approval(first), steps=[1])
-        second = ben.request_approval([rent])
+        second = ben.request_approval([rent], once="beside its equal")
         assert clerks[0]("account", "approval", "approve", second.id.hex())["status"] == "executed"
         with pytest.raises(Refused, match=f"step 1 is already executed in {second.id.hex()[:16]}"):
             ben.request_approval([rent, payment(2)])

@@ -1,6 +1,7 @@
 """A draft that is prepared twice, or a signature that waits, repeats nothing."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -119,13 +120,13 @@ def test_the_lookup_of_a_key_finds_a_draft_and_a_request(cluster, run):
     assert [code_of(ledger.find_outcome, A, key) for key in ("F-1", "F-2")] == ["other_route"] * 2
 
 
-def test_no_draft_is_written_with_the_key_of_a_direct_call(cluster):
+def test_no_draft_settles_with_the_key_of_a_direct_call(cluster):
     ledger = cluster.ledger()
     if ledger.client.genesis.rules < 10:
         pytest.skip("these rules have no stamps")
     assert "settle before" in ledger.draft_of([transfer_call()], once="F-3").text()
     ledger.all_of([transfer_call()], once="F-3").check()
-    assert code_of(ledger.draft_of, [transfer_call()], once="F-3") == "other_route"
+    assert ledger.submit(ledger.sign(ledger.draft_of([transfer_call()], once="F-3"))).reason.title == "key_reused"
 
 
 def test_a_request_beside_an_equal_open_one_needs_a_key(cluster, run):
@@ -160,3 +161,39 @@ def test_a_drafts_key_is_its_authors(cluster):
         ledger.submit(ledger.sign(buyer.draft("trade", **sale, once="No. 1"))).check()
         ledger.transfer(A, B, CASH, 1, once="No. 1").check()
         assert code_of(buyer.transfer, B, A, CASH, 1, once="No. 1") == "name_reused"
+
+
+def test_a_job_settles_once_whichever_key_files_its_machines_have(cluster):
+    ledger, genesis = cluster.ledger(), cluster.consortium.genesis
+    if genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    host, port = cluster.address(cluster.nodes[0])
+    sale = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}", "once": "No. 2"}
+    with sync.connect(host=host, port=port, genesis=genesis, keys=[cluster.consortium.keypair(B)]) as buyer:
+        drafts = buyer.draft("trade", **sale), ledger.draft("trade", **sale)
+    assert [ledger.submit(ledger.sign(each)).reason.title for each in drafts] == ["ok", "key_reused"]
+
+
+def test_nobody_can_guess_a_draft_with_a_key(cluster):
+    ledger = cluster.ledger()
+    if ledger.client.genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    paid, again = (ledger.draft_of([transfer_call()], once="G-1") for _ in range(2))
+    ledger.submit(ledger.sign(paid)).check()
+    *operations, stamp = again.transaction.operations
+    guess = *operations, replace(stamp, made_ms=paid.transaction.operations[-1].made_ms)
+    again.transaction = replace(again.transaction, operations=guess)
+    assert ledger.post(again, by="broker-3").status == "open"
+
+
+def test_requests_of_several_steps_or_parties_are_compared_too(cluster):
+    ledger = cluster.ledger()
+    calls = [("transfer", {"source": A, "target": B, "asset": CASH, "amount": amount}) for amount in (51, 52, 53, 53)]
+    ledger.request_approval(calls[:2])
+    assert code_of(ledger.request_approval, calls[1:]) == "already_booked"
+    ledger.request_approval(calls[2:])
+    sale = {"seller": A, "buyer": B, "security": BOND, "quantity": 6, "price": f"9 {CASH}"}
+    first, second = (ledger.draft("trade", **sale) for _ in range(2))
+    assert ledger.request_approval([first]).id == ledger.request_approval([first]).id
+    assert code_of(ledger.request_approval, [second]) == "already_booked"
+    assert ledger.request_approval([second], once="S-2").status == "approved"

@@ -692,13 +692,13 @@ async def build_draft(
     from p2pledger.client.api.drafting.draft_stamps import with_stamp
     from p2pledger.client.api.drafting.drafts import Draft
 
-    accounts: tuple[bytes, ...] = (payer,) if payer else ()
-    accounts += await _fetch_required_signers(client, operations, may_be_none=bool(payer))
+    signers = await _fetch_required_signers(client, operations, may_be_none=bool(payer))
+    accounts = (payer, *signers) if payer else signers
     window = client.genesis.parameters.replay_window
     requested = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     local = {*names.keys.values(), *held_keys}
     author = next((one for one, policy in requested.items() if local & dict(policy.keys).keys()), accounts[0])
-    stamped = await with_stamp(client, operations, once, author)
+    stamped = await with_stamp(client, operations, once, author, signers)
     transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
     return Draft(transaction, requested, names=await names_with_descriptions(client, names, operations))
 

@@ -551,8 +551,11 @@ static const struct field FIELDS_49_0[] = {
     {FIELD_BYTES, 0, 16, 16},
     {FIELD_NUMBER, 0, 0, 18446744073709551615u},
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_BYTES, 0, 0, 16},
+    {FIELD_LIST, 1, 0, 16},
+        {FIELD_BYTES, 0, 32, 32},
 };
-static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 3, 0}, {NULL, 0, 0, 0}};
+static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 5, 0}, {NULL, 0, 0, 0}};
 
 /* instruct */
 static const struct field FIELDS_50_0[] = {
@@ -2917,7 +2920,17 @@ static const struct field FIELDS_232_0[] = {
     {FIELD_BYTES, 0, 32, 32},
     {FIELD_SWITCH, 0, 0, 0},
 };
-static const struct schema SCHEMAS_232[] = {{FIELDS_232_0, 7, 6, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_232_1[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_LIST, 1, 1, 33},
+        {FIELD_BYTES, 0, 1, 33792},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_232[] = {{FIELDS_232_0, 7, 6, 0}, {FIELDS_232_1, 10, 7, 1}, {NULL, 0, 0, 0}};
 
 /* decide_approval */
 static const struct field FIELDS_233_0[] = {

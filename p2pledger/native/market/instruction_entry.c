@@ -580,8 +580,12 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
     int is_same;
     if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, NULL, 0, &dealings->rule) != P2L_REASON_OK)
         return 0;
-    if (exists(state, INSTRUCTIONS, row->id))
+    if (exists(state, INSTRUCTIONS, row->id)) {
+        /* require_equal_prices in repeats.py may refuse it for another reason. */
+        if (dealings->rules_version >= GATE_HIDDEN_PRICES_COMPARED && operation->leg_count > 2 && row->own_reference_size == 0)
+            return 0;
         return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
+    }
     if (!p2l_is_no_duplicate(state, row->id, row->trade_day) ||
         (row->own_reference_size > 0 && !note_new_side(dealings, row, operation)))
         return 0;

@@ -128,6 +128,8 @@ class AddApprovalStep(Operation):
     """The digest of the later steps; zeros for the last step."""
     unique: bool = False
     """Whether the salt is an idempotency key: no other step of the account with it may be pending or executed."""
+    separate: Annotated[bool, since(10)] = False
+    """Declares a further step, although an equal one is pending in another request of the account."""
 
 
 @dataclass(frozen=True, slots=True)

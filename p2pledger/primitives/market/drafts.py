@@ -23,8 +23,9 @@ MAX_DRAFT_BYTES: Final = 32_768
 """The maximum total size of a draft's operations."""
 STAMP_LIFETIME_DAYS: Final = 60
 """How long a stamped draft can settle: a month in which to post it, and the longest deadline of a posting."""
+MAX_JOINT_OWNERS: Final = 16
 REFERENCE_KEY_PREFIX: Final = b"ref:"
-"""Begins the salt of a stamp whose key follows from a payment's reference. No direct call has such a key."""
+"""Begins a stamp's key if that follows from a payment's reference. No direct call has such a key."""
 
 
 def encode_operations(operations: Iterable[Operation]) -> tuple[bytes, ...]:
@@ -136,7 +137,11 @@ class StampDraft(Operation):
     made_ms: TimeMs
     """When the draft was made, by the ledger's clock."""
     by: Annotated[Account, OPTIONAL, since(10)] = b""
-    """An account that signs the draft. The salt is then the digest of its idempotency key, which the draft uses up."""
+    """The draft's author, if it has an idempotency key. It signs the draft."""
+    idempotency_key: Annotated[bytes, Blob("idempotency_key", 0, 16), since(10)] = b""
+    """The digest of an idempotency key of ``by``, which the draft uses up."""
+    joint_owners: Annotated[tuple[Account, ...], within(0, MAX_JOINT_OWNERS), since(10)] = ()
+    """Accounts that sign the draft. It also uses up the key of this group, whichever of them is its author."""
 
     @property
     def expires_ms(self) -> int:
@@ -146,7 +151,7 @@ class StampDraft(Operation):
     @property
     def has_chosen_key(self) -> bool:
         """Whether its author gave the draft an idempotency key, which a direct call may have too."""
-        return bool(self.by) and not self.salt.startswith(REFERENCE_KEY_PREFIX)
+        return bool(self.by) and not self.idempotency_key.startswith(REFERENCE_KEY_PREFIX)
 
 
 def without_stamp(operations: Iterable[Operation]) -> tuple[Operation, ...]:

@@ -133,5 +133,5 @@ class ApprovalSender(Sender):
         if self._steps:
             expires_ms = self._market.now_ms + DRAFT_DAYS * DAY_MS
             new = sorted(self._steps.items(), key=lambda step: not isinstance(step[1][0], SetHold))  # Holds first.
-            posted = await self._queue.post(self._by, os.urandom(16), new, expires_ms, _NOTE)
+            posted = await self._queue.post(self._by, os.urandom(16), new, expires_ms, _NOTE, separate=True)
             self.approvals[posted.hex()] = len(self._steps)

@@ -21,16 +21,15 @@ from p2pledger.client.api.checks import upgrade_risks
 from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.order_disclosure import restrictive_orders
-from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable
+from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable, stamp_with_key
 from p2pledger.client.api.drafting.drafts import Draft, posted_drafts_signed_by, require_posted_contents
 from p2pledger.client.api.ledger_base import no_signers_error
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
 from p2pledger.client.api.sending.idempotency import attach_key
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
-from p2pledger.market.conditions.parties import customer_of, holder_of, signer_of
-from p2pledger.market.features.idempotency.rules import drop_expired, live_periods, read_uses
-from p2pledger.primitives.chain.idempotency import key_digest, require_key
+from p2pledger.market.conditions.parties import customer_of, holder_of
+from p2pledger.primitives.chain.idempotency import require_key
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -193,8 +192,7 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         *others, stamp = found.transaction.operations
         if once and isinstance(stamp, StampDraft):
-            _require_not_sent(context, signer, key_digest(once), stamp.made_ms)
-            keyed = *others, StampDraft(key_digest(once), stamp.made_ms, signer)
+            keyed = *others, stamp_with_key(once, stamp.made_ms, signer, found.asked)
             found = Draft(replace(found.transaction, operations=keyed), found.asked, names=found.names)
         proposer = guest_party(context.scope) or holder_of(context.read.books, signer)
         if is_supervisor(context.read.books, proposer):  # Nobody else may learn whose an account is.
@@ -202,15 +200,6 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
         return _answer(errand.tray.put(context, proposer, found))
 
     return await errand.answer(keep)
-
-
-def _require_not_sent(context: ReadContext, account: bytes, key: bytes, at_ms: int) -> None:
-    """Refuse a draft with a direct call's key: the ledger may forget that call while the draft is still valid."""
-    books, block = context.read.books, context.read.block
-    for period in live_periods(books):
-        for use in drop_expired(books, block, read_uses(books, block, period, key, signer_of(books, account)), at_ms):
-            what = f"the idempotency key belongs to transaction {use.transaction.hex()}, which has settled"
-            raise InvalidInput(what, hint="Give only a further payment a new key", code="other_route")
 
 
 def _require_hidden_from_targets(context: ReadContext, found: Draft, proposer: bytes) -> None:

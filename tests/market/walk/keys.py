@@ -58,8 +58,9 @@ def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:
     if kind is StampDraft:  # Few different drafts, so that some are repeats.
         one, hour_ms = room.person(), room.now_ms - room.now_ms % (DAY_MS // 24)
         made_ms = hour_ms - room.pick((0, 0, 2, 61)) * DAY_MS
-        stamp = StampDraft(bytes(16), max(made_ms, 0), one if one[0] % 2 else b"")  # Some have a key.
-        return [Transfer(one, room.other(one), room.pick((CASH, BOND)), 1), stamp]
+        other = room.other(one)
+        keyed = (one, bytes(16), (one, other) if other[0] % 2 else ()) if one[0] % 2 else ()  # Some have a key.
+        return [Transfer(one, other, room.pick((CASH, BOND)), 1), StampDraft(bytes(16), max(made_ms, 0), *keyed)]
     there = list(room.books.rows(DraftRow))
     if kind is PostDraft or not there:
         one = room.person()

@@ -155,8 +155,10 @@ def test_equal_payments_with_a_reference_are_told_apart_by_their_keys(
 
 
 @pytest.mark.slow
-def test_no_draft_is_made_with_the_key_of_a_direct_call(cluster: Cluster, web: Web, token: dict[str, str]):
+def test_no_draft_settles_with_the_key_of_a_direct_call(cluster: Cluster, web: Web, token: dict[str, str]):
     paid = cluster.ledger().transfer("broker-1", "broker-2", CNY, 1, once="INV-77").check()
     payment = json.loads(body("transfer", TRANSFER)) | {"once": "INV-77"}
-    refusal = web.post("drafts", json.dumps(payment).encode(), status=400, **token)
-    assert (refusal["code"], paid.id.hex() in refusal["detail"]) == ("other_route", True)
+    made = web.post("drafts", json.dumps(payment).encode(), **token)["id"]
+    draft = Draft.decode(web.ask(f"/api/v1/drafts/{made}/file", **token)[1])
+    refusal = cluster.ledger().submit(cluster.ledger().sign(draft))
+    assert (refusal.reason.title, paid.id.hex()[:16] in refusal.rule) == ("key_reused", True)

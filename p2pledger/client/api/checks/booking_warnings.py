@@ -99,7 +99,7 @@ def require_no_equal_posting(operations: Sequence[Operation], own: Iterable[Draf
 def _identity(operations: Sequence[Operation]) -> tuple[bytes, bytes]:
     """Return a draft's digest without its salts and date, and its idempotency key."""
     stamp = operations[-1]
-    return digest_of(without_stamp(operations)), stamp.salt if isinstance(stamp, StampDraft) and stamp.by else b""
+    return digest_of(without_stamp(operations)), stamp.idempotency_key if isinstance(stamp, StampDraft) else b""
 
 
 def _already_booked(warning: BookingWarning, hint: str) -> InvalidInput:

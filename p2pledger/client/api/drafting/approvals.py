@@ -42,7 +42,7 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.idempotency import NO_KEY, key_digest
-from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
+from p2pledger.primitives.chain.nested_operations import business_digest, with_drafts_expanded
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -67,7 +67,6 @@ from p2pledger.primitives.market.drafts import (
     SignDraft,
     StampDraft,
     encode_operations,
-    without_stamp,
 )
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.names import opened_account_id
@@ -84,6 +83,8 @@ OPEN_STATUSES: Final = ("incomplete", "waiting", "approved")
 _POSTED_AT_ONCE: Final = 24
 """The most steps in one transaction. With ``MAX_STEP_BYTES`` of content, its work fits the smallest block."""
 _EXECUTED_AT_ONCE: Final = 256
+_MAX_COMPARED_STEPS: Final = 256
+"""The largest request with which the client compares a new one. Larger ones are imports."""
 _T = TypeVar("_T")
 
 
@@ -250,8 +251,9 @@ class ApprovalQueue:
         first = await self._find_first(by, salt) if once else b""
         if once and not first:
             await self._read(partial(require_not_sent, self.client, by, once))
-        if len(steps) == 1 and not (first or separate) and (is_key_automatic or not once):
-            await self._require_no_equal(by, transactions[0])
+        is_further = separate or (bool(once) and not is_key_automatic and once != _key_of_drafts(draft_ids))
+        if not (first or is_further or await self._is_in_force(Gate.EQUAL_STEPS)):
+            await self._require_no_equal(by, [operations for _, operations in steps])
         for operations in () if first or separate else transactions:
             await self._read(partial(require_no_unattributed, self.client, operations, by))
         for operations in () if first else transactions:
@@ -259,32 +261,31 @@ class ApprovalQueue:
                 await self._read(partial(confirm_disclosure, self.client, operations, self.warn))
         unique = {draft[:16] for draft in draft_ids}
         key = b"" if first else await self._key_to_hold(once, transactions)
-        return await self.get(first or await self.post(by, salt, steps, expires_ms, note, unique, key))
+        return await self.get(
+            first or await self.post(by, salt, steps, expires_ms, note, unique, key, separate=is_further)
+        )
 
-    async def _require_no_equal(self, by: bytes, operations: Sequence[Operation]) -> None:
-        """Raise InvalidInput ``already_booked`` if an account has an open request for these operations alone."""
-        wanted = digest_of(without_stamp(operations))
+    async def _is_in_force(self, gate: Gate) -> bool:
+        return await self._read(partial(self.client.signing_clock.is_in_force, gate))
+
+    async def _require_no_equal(self, by: bytes, steps: Sequence[Sequence[Operation]]) -> None:
+        """Do what the ledger does from rules version 10 on: refuse a step that equals a pending one."""
+        numbers = {business_digest(by, operations): number for number, operations in enumerate(steps, 1)}
         for line in (await self.for_party(by)).lines:
-            if line.by != by or line.step_count != 1 or line.status not in ("waiting", "approved"):
-                continue
-            for step in (await self.fetch_steps(line.id)).lines:
-                if digest_of(without_stamp(operations_of(step))) == wanted:
-                    raise InvalidInput(
-                        f"an equal request is {line.status}, as {line.id.hex()}",
-                        why="both could be approved",
-                        hint="Approve or reject that one. Give a further payment its own key, with --once",
-                        code="already_booked",
-                    )
+            if line.by == by and line.pending_count and line.step_count <= _MAX_COMPARED_STEPS:
+                for step in (await self.fetch_steps(line.id)).lines:
+                    if step.status == "pending" and (number := numbers.get(business_digest(by, operations_of(step)))):
+                        raise _equal_step_error(f"step {number} repeats request {line.id.hex()[:16]}")
 
     async def _key_to_hold(self, once: str, transactions: Sequence[Sequence[Operation]]) -> bytes:
         """Return the digest of a request's key, unless the rules lack held keys, or one of its drafts needs the key."""
-        if not once or not await self._read(partial(self.client.signing_clock.is_in_force, Gate.HELD_KEYS)):
+        if not once or not await self._is_in_force(Gate.HELD_KEYS):
             return b""
         key, drafts = key_digest(once), PostedDrafts(self.client, (), self.names, self._timeout_s)
         for operations in transactions:
             first = operations[0]
             drafted = (await drafts.get(first.draft)).operations if isinstance(first, SignDraft) else operations
-            if any(isinstance(each, StampDraft) and each.salt == key for each in drafted):
+            if any(isinstance(each, StampDraft) and each.idempotency_key == key for each in drafted):
                 return b""
         return key
 
@@ -316,11 +317,14 @@ class ApprovalQueue:
         note: str,
         unique: Container[bytes] = (),
         key: bytes = b"",
+        *,
+        separate: bool = False,
     ) -> bytes:
         """Post a request whose steps each have a salt and operations, and return its identifier.
 
         The ledger refuses a step whose salt is in ``unique``, if another request has it pending or executed. The
-        request holds the idempotency key with the digest ``key``.
+        request holds the idempotency key with the digest ``key``. Unless the steps are ``separate``, one that equals a
+        pending step raises InvalidInput ``already_booked``.
         """
         encoded = [(step_salt, encode_operations(operations)) for step_salt, operations in steps]
         sizes, digests = [sum(map(len, operations)) for _, operations in encoded], _chain(encoded)
@@ -328,13 +332,14 @@ class ApprovalQueue:
             why = f"it can have {MAX_STEPS:,} steps of {MAX_STEP_OPERATIONS} operations and {MAX_STEP_BYTES:,} bytes"
             raise InvalidInput("the request is too large", why=why, code="too_large")
         request = RequestApproval(by, salt, digests[0], len(steps), expires_ms, note, key)
+        separate = separate and await self._is_in_force(Gate.EQUAL_STEPS)
         pages: list[list[Operation]] = [[request]]
         room, max_count = MAX_STEP_BYTES, min(_POSTED_AT_ONCE, self.client.genesis.parameters.max_operations)
         for step, size, rest in zip(encoded, sizes, digests[1:], strict=True):
             if size > room or len(pages[-1]) == max_count:
                 pages.append([])
                 room = MAX_STEP_BYTES
-            pages[-1].append(AddApprovalStep(request.id, by, *step, rest, step[0] in unique))
+            pages[-1].append(AddApprovalStep(request.id, by, *step, rest, step[0] in unique, separate))
             room -= size
         for page in pages:
             outcome = await self._send(page, by)
@@ -344,6 +349,8 @@ class ApprovalQueue:
                         return line.id
             if not outcome.ok and page is not pages[0]:
                 await self._send([DecideApproval(request.id, by, False, b"", "interrupted")], by)
+            if outcome.code == Reason.ALREADY_BOOKED:
+                raise _equal_step_error(outcome.rule)
             outcome.check()
         return request.id
 
@@ -433,6 +440,17 @@ class ApprovalQueue:
         return await read_with_retry([self.client], fetch, self._timeout_s)
 
 
+def _equal_step_error(what: str) -> InvalidInput:
+    hint = "Approve or reject that one. Give a further payment its own key, with --once"
+    return InvalidInput(
+        what, why="an equal step is pending there, and both could be approved", hint=hint, code="already_booked"
+    )
+
+
+def _key_of_drafts(identifiers: Iterable[bytes]) -> str:
+    return b"".join(sorted(identifiers)).hex()
+
+
 def _signed_draft(operations: Sequence[Operation]) -> bytes:
     return operations[0].draft if isinstance(operations[0], SignDraft | ExecuteDraft) else b""
 
@@ -478,7 +496,7 @@ def idempotency_key(steps: Sequence[object], once: str = "") -> str:
     drafts = [each.id for each in steps if isinstance(each, Draft)]
     if len(set(drafts)) < len(drafts):
         raise InvalidInput("a draft is given twice", code="usage")
-    return once or (b"".join(sorted(drafts)).hex() if len(drafts) == len(steps) else "")
+    return once or (_key_of_drafts(drafts) if len(drafts) == len(steps) else "")
 
 
 class ApprovalCalls(LedgerBase):

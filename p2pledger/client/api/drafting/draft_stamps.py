@@ -6,13 +6,13 @@ Before rules version 10 there are no stamps. The client then refuses a draft tha
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.clocks import read_node_clock
-from p2pledger.client.api.sending.key_routes import find_requests, require_not_sent
+from p2pledger.client.api.sending.key_routes import find_requests
 from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
@@ -20,7 +20,13 @@ from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
-from p2pledger.primitives.market.drafts import DRAFT_OPERATIONS, REFERENCE_KEY_PREFIX, STAMP_LIFETIME_DAYS, StampDraft
+from p2pledger.primitives.market.drafts import (
+    DRAFT_OPERATIONS,
+    MAX_JOINT_OWNERS,
+    REFERENCE_KEY_PREFIX,
+    STAMP_LIFETIME_DAYS,
+    StampDraft,
+)
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.schema.schemas import Operation
@@ -48,12 +54,16 @@ def _needs_stamp(operations: Sequence[Operation]) -> bool:
 
 
 async def with_stamp(
-    client: Client, operations: Sequence[Operation], once: str = "", payer: bytes = b""
+    client: Client,
+    operations: Sequence[Operation],
+    once: str = "",
+    author: bytes = b"",
+    signers: Collection[bytes] = (),
 ) -> Sequence[Operation]:
     """Return a draft's operations with a new stamp, if they need one and the rules have stamps.
 
-    ``once`` is an idempotency key of ``payer``. Raises InvalidInput if no stamp can carry it, or a direct call
-    has used it.
+    ``once`` is an idempotency key of ``author``, and jointly of the operations' ``signers``. Raises InvalidInput if no
+    stamp can carry it.
     """
     if not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
         if once:
@@ -67,12 +77,13 @@ async def with_stamp(
         return operations
     if not once:
         return *operations, _stamp_without_key(operations, clock.time_ms)
-    try:  # The ledger may forget an earlier direct call while the draft is still valid.
-        await require_not_sent(client, payer, once)
-    except RequestFailed as error:
-        if error.code != "not_entitled":
-            raise
-    return *operations, StampDraft(key_digest(once), clock.time_ms, payer)
+    return *operations, stamp_with_key(once, clock.time_ms, author, signers)
+
+
+def stamp_with_key(once: str, now_ms: int, author: bytes, signers: Collection[bytes]) -> StampDraft:
+    """Return a stamp that uses up an idempotency key for its author, and for the draft's signers as a group."""
+    joint_owners = () if {*signers} == {author} else tuple(sorted(signers)[:MAX_JOINT_OWNERS])
+    return StampDraft(os.urandom(16), now_ms, author, key_digest(once), joint_owners)
 
 
 def _stamp_without_key(operations: Sequence[Operation], now_ms: int) -> StampDraft:
@@ -80,7 +91,8 @@ def _stamp_without_key(operations: Sequence[Operation], now_ms: int) -> StampDra
     for each in operations:
         if isinstance(each, Transfer) and each.reference:
             digest = key_digest(f"{digest_of(operations).hex()} {now_ms // DAY_MS}")
-            return StampDraft(REFERENCE_KEY_PREFIX + digest[len(REFERENCE_KEY_PREFIX) :], now_ms, each.source)
+            key = REFERENCE_KEY_PREFIX + digest[len(REFERENCE_KEY_PREFIX) :]
+            return StampDraft(os.urandom(16), now_ms, each.source, key)
     return StampDraft(os.urandom(16), now_ms)
 
 

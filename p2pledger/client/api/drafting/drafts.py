@@ -283,7 +283,9 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
             rows.append(("drafted", time_text(operation.made_ms)))
             if operation.by:
                 owner = escape_invisible(names.display_name(operation.by))
-                rows.append(("once", f"uses up the idempotency key {operation.salt.hex()} of {owner}"))
+                rows.append(("once", f"uses up the idempotency key {operation.idempotency_key.hex()} of {owner}"))
+            if owners := [escape_invisible(names.display_name(each)) for each in operation.joint_owners]:
+                rows.append(("once", f"and for all drafts of {' and '.join(owners)}"))
             if operation.has_chosen_key:
                 until = time_text(operation.made_ms + DEFAULT_IDEMPOTENCY_DAYS * DAY_MS)
                 rows.append(("settle before", f"{until}, unless this network's keys have another lifetime"))

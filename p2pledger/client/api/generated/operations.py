@@ -54,6 +54,7 @@ class Operations(Generic[_T]):
         operations: str | Sequence[str | bytes],
         rest: str | bytes,
         unique: bool | str | None = None,
+        separate: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Posts the next step of an approval request."""
@@ -2055,6 +2056,8 @@ class Operations(Generic[_T]):
         salt: str | bytes | None = None,
         made_ms: _Number,
         by: str | bytes | None = None,
+        idempotency_key: str | bytes | None = None,
+        joint_owners: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Ends a draft's operations, so that they settle once, and not after a reorganisation of their assets."""

@@ -42,7 +42,7 @@ from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.fields import Salt
+from p2pledger.primitives.schema.salts import values_without_salt
 from p2pledger.primitives.schema.schemas import Operation
 
 _TRANSACTION_ENTRY: Final = 1
@@ -375,11 +375,4 @@ class Outbox:
 
 def digest_of(operations: Iterable[Operation]) -> bytes:
     """Return a digest of operations that ignores their salts."""
-    return sha256(encode([*map(_values_without_salt, operations)])).digest()
-
-
-def _values_without_salt(operation: Operation) -> tuple[Value, ...]:
-    """Return an operation's values without its salt, which differs each time that the same request is made."""
-    code, *values = operation.values()
-    named = zip(operation.form, values, strict=False)  # Fields of later rules are left out where they are empty.
-    return code, *[b"" if isinstance(part, Salt) else value for part, value in named]
+    return sha256(encode([*map(values_without_salt, operations)])).digest()

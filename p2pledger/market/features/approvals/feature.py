@@ -26,6 +26,7 @@ APPROVALS: Final = Feature(
         rules.ApprovalUsage,
         rules.UniqueStep,
         rules.ExecutedUniqueStep,
+        rules.StepBusiness,
     ),
     rules={
         RequestApproval: rules.RequestApprovalRule(),

@@ -24,13 +24,14 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import Change, converting_assets, register_closed
 from p2pledger.market.features.drafts.rules import KEPT_MS, MAX_OPEN, decode_drafted, require_deadline
+from p2pledger.market.features.drafts.stamps import find_settled
 from p2pledger.market.features.exchange.rows import BookRow
-from p2pledger.market.features.idempotency.rules import HeldKey, require_free_key
+from p2pledger.market.features.idempotency.rules import HeldKey, lifetime_ms, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.reading.asset_indexes import ANY_ASSET
 from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES
-from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
+from p2pledger.primitives.chain.nested_operations import business_digest, with_drafts_expanded
 from p2pledger.primitives.chain.transactions import (
     SignedTransaction,
     Transfer,
@@ -65,6 +66,7 @@ MAX_QUEUE_BYTES: Final = MAX_OPEN * MAX_DRAFT_BYTES
 _REQUEST_BYTES: Final = 4_096
 _STEP_BYTES: Final = 256
 _DELETED_PER_TASK: Final = 64
+_MAX_EQUAL_REQUESTS: Final = 16
 _STEP_KEY: Final = Struct(">x32sH")
 """The row's kind, the request and the step's number."""
 _EXECUTED_STEP_KEY: Final = Struct(">x32s16s")
@@ -176,6 +178,17 @@ class ExecutedUniqueStep(PartRow):
         return bytes(salt)
 
 
+@dataclass(frozen=True, slots=True)
+class StepBusiness(PartRow):
+    """The index of stored steps by their ``business_digest`` and request, from rules version 10 on."""
+
+    table: ClassVar[Table] = Table.DRAFTS
+    kind: ClassVar[int] = 13
+
+    number: int
+    """The step's number, or 0 if the request has several such steps. Those count for as long as it is open."""
+
+
 def clerk_account(books: Books, signed: SignedTransaction) -> tuple[bytes, ...]:
     """Return the account, if any, for which one key suffices in this transaction.
 
@@ -242,9 +255,10 @@ class AddApprovalStepRule(_SignedByOneKey):
     who may     the request's account
     signed by   one key of by
     needs       the step that the request's digest names next; well-formed operations in force, none of them about
-                approvals; room in the party's queue; if it is unique, no pending or executed unique step with its salt
+                approvals; room in the party's queue; if it is unique, no pending or executed unique step with its salt;
+                from rules version 10 on, unless it is separate, no equal pending step in another request of the account
     changes     a pending step; the last one completes the request
-    refuses     unknown_approval, approval_ended, bad_approval, bad_draft, register_closed
+    refuses     unknown_approval, approval_ended, bad_approval, bad_draft, register_closed, already_booked
     """
 
     def execute(self, books: Books, operation: AddApprovalStep, block: BlockContext) -> None:
@@ -254,7 +268,8 @@ class AddApprovalStepRule(_SignedByOneKey):
         is_last = number == row.terms.step_count
         if step_digest(step.salt, step.operations, operation.rest) != row.rest or is_last == any(operation.rest):
             raise Refused(Reason.BAD_APPROVAL, "this is not the request's next step")
-        for each in decode_drafted(step.operations, block, MAX_STEP_BYTES):
+        operations = decode_drafted(step.operations, block, MAX_STEP_BYTES)
+        for each in operations:
             if isinstance(each, PostDraft):
                 decode_drafted(each.operations, block)
                 require_deadline(each.expires_ms, block)  # Or its signatures could last for twice the limit.
@@ -263,6 +278,8 @@ class AddApprovalStepRule(_SignedByOneKey):
                 raise register_closed(books, block, converting)
         if operation.unique:
             _claim_salt(books, operation, number)
+        if block.has(Gate.EQUAL_STEPS):
+            _claim_business(books, operation, business_digest(operation.by, operations), number)
         size = _STEP_BYTES + sum(map(len, step.operations))
         pending = row.pending_steps | StepSet.of(number)
         _charge(books, row.party, size)
@@ -331,7 +348,7 @@ def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
         _finish_steps(books, block, row, row.pending_steps, "expired")
     elif steps or salts:
         for key, step in steps:
-            _delete_step(books, row, key, step)
+            _delete_step(books, block, row, key, step)
         for salt in salts:
             books.put(ExecutedUniqueStep, ExecutedUniqueStep.key(reference, salt), None)
             books.put(UniqueStep, UniqueStep.key(row.terms.by, salt), None)
@@ -339,7 +356,11 @@ def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
     elif row.size_bytes:
         _charge(books, row.party, -row.size_bytes)
         books.put(ApprovalRow, ApprovalRow.key(reference), replace(row, size_bytes=0))
-        schedule(books, max(row.terms.expires_ms + KEPT_MS, block.time_ms + 1), DueKind.APPROVAL_EXPIRY, reference)
+        # A draft with the request's key may be made for a lifetime from now, and then settle for another.
+        held_ms = 2 * lifetime_ms(books, block) if row.held_key else 1
+        schedule(
+            books, max(row.terms.expires_ms + KEPT_MS, block.time_ms + held_ms), DueKind.APPROVAL_EXPIRY, reference
+        )
     else:
         books.put(ApprovalRow, ApprovalRow.key(reference), None)
         if row.held_key:
@@ -359,11 +380,37 @@ def _claim_salt(books: Books, operation: AddApprovalStep, number: int) -> None:
     books.put(UniqueStep, key, UniqueStep(operation.approval, number))
 
 
-def _delete_step(books: Books, row: ApprovalRow, key: bytes, step: ApprovalStep) -> None:
+def _claim_business(books: Books, operation: AddApprovalStep, digest: bytes, number: int) -> None:
+    """Index a step, and refuse it if a colleague may have prepared the same business."""
+    prefix = StepBusiness.prefix(digest)
+    equals = () if operation.separate else islice(books.rows(StepBusiness, prefix), _MAX_EQUAL_REQUESTS)
+    for count, (key, equal) in enumerate(equals, 1):
+        request = key.removeprefix(prefix)[:32]
+        is_page_full = count == _MAX_EQUAL_REQUESTS  # It may hide a pending step.
+        if is_page_full or (request != operation.approval and _may_execute(books, request, equal.number)):
+            raise Refused(Reason.ALREADY_BOOKED, f"step {number} repeats request {request.hex()[:16]}")
+    own = StepBusiness.key(digest, operation.approval)
+    books.put(StepBusiness, own, StepBusiness(0 if books.row(StepBusiness, own) else number))
+
+
+def _may_execute(books: Books, request: bytes, number: int) -> bool:
+    """Return whether a step is pending, and its draft has not settled by another route. The number 0 means any step."""
+    row = books.row(ApprovalRow, ApprovalRow.key(request))
+    if row is None or row.ending:
+        return False
+    if step := books.row(ApprovalStep, ApprovalStep.key_of(request, number)):
+        return number in row.pending_steps and not find_settled(books, [*step.decode_operations()])
+    return True
+
+
+def _delete_step(books: Books, block: BlockContext, row: ApprovalRow, key: bytes, step: ApprovalStep) -> None:
     """Delete a step of an ended request. An executed unique step keeps its salt."""
     request, number = ApprovalStep.split_key(key)
     salt_key = UniqueStep.key(row.terms.by, step.salt)
     books.put(ApprovalStep, key, None)
+    if block.has(Gate.EQUAL_STEPS):
+        digest = business_digest(row.terms.by, [*map(decode_stored_operation, step.operations)])
+        books.put(StepBusiness, StepBusiness.key(digest, request), None)
     if books.row(UniqueStep, salt_key) == UniqueStep(request, number):
         if number in row.executed_steps:
             books.put(ExecutedUniqueStep, ExecutedUniqueStep.key(request, step.salt), ExecutedUniqueStep())

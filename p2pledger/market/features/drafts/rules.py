@@ -13,17 +13,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final, cast
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.parties import holder_of, require_party, signer_of
+from p2pledger.market.conditions.parties import holder_of, require_party
 from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
-from p2pledger.market.features.drafts.stamps import SettledDraft, StampDraftRule, find_settled, require_unsettled
+from p2pledger.market.features.drafts.stamps import (
+    SettledDraft,
+    StampDraftRule,
+    ends_ms,
+    find_settled,
+    key_owners,
+    require_unsettled,
+)
 from p2pledger.market.features.idempotency.rules import HeldKey, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
@@ -150,17 +158,12 @@ def with_other_routes(books: Books, row: DraftRow) -> DraftRow:
     if settled := find_settled(books, operations):
         reason = f"by another route, as transaction {settled.transaction.hex()}"
         return replace(row, status=DraftStatus.EXECUTED, operations=(), reason=reason)
-    if stamp := _stamp_with_key_of(books, operations, (row.by, *signed_by(books, row))):
-        if (held := books.row(HeldKey, HeldKey.key_of(books, stamp.by, stamp.salt))) and not held.is_request:
+    stamp = cast("StampDraft", operations[-1])
+    for owner in key_owners(books, stamp, (row.by, *signed_by(books, row))):
+        if (held := books.row(HeldKey, HeldKey.key_of(books, owner, stamp.idempotency_key))) and not held.is_request:
             reason = f"its idempotency key was used by {held.text}"
             return replace(row, status=DraftStatus.EXPIRED, operations=(), reason=reason)
     return row
-
-
-def _stamp_with_key_of(books: Books, operations: Sequence[Operation], accounts: Sequence[bytes]) -> StampDraft | None:
-    """Return a draft's stamp if it has a key of these accounts. A stranger must not learn whether a key is used."""
-    stamp = operations[-1]
-    return stamp if isinstance(stamp, StampDraft) and stamp.by and signer_of(books, stamp.by) in accounts else None
 
 
 def signed_before(books: Books, operations: Sequence[Operation], index: int, draft: bytes) -> tuple[bytes, ...]:
@@ -183,7 +186,7 @@ class PostDraftRule:
     needs       a deadline within 30 days; well-formed operations in force, of at most 32,768 bytes together, none of
                 them about drafts; 1 to 16 accounts that must sign them; fewer than 256 open drafts of the party;
                 from rules version 8 on, no deal that the other firm has booked, unless it is declared separate;
-                with a stamp, a deadline before that expires
+                with a stamp, a deadline before that or its chosen idempotency key expires
     changes     a new draft without signatures; its expiry is scheduled
     refuses     not_permitted, unknown_party, identifier_used, bad_draft, unknown_account, register_closed,
                 already_booked, already_done, key_reused, and any refusal that arises in determining the operations'
@@ -234,17 +237,14 @@ class PostDraftRule:
 def _check_stamp(
     books: Books, block: BlockContext, post: PostDraft, operations: Sequence[Operation], stamp: StampDraft
 ) -> None:
-    """Refuse to post a stamped draft that cannot settle.
-
-    A stamp with a key has no random salt, so only the key's owner learns of it: others could try guesses of a payment.
-    """
-    is_own = _stamp_with_key_of(books, operations, (post.by,)) is not None
-    if is_own or not stamp.by:
-        require_unsettled(books, operations)
-    if is_own:
-        require_free_key(books, block, post.by, stamp.salt, stamp.made_ms)
-    if post.expires_ms >= stamp.expires_ms:  # The posting would outlast the record of its settlement.
-        raise Refused(Reason.BAD_DRAFT, f"the deadline must be before {time_text(stamp.expires_ms)}")
+    """Refuse to post a stamped draft that cannot settle, or could not until its deadline."""
+    require_unsettled(books, operations)
+    if stamp.by and len(stamp.idempotency_key) != DIGEST_BYTES:
+        raise Refused(Reason.BAD_DRAFT, f"an idempotency key has {DIGEST_BYTES} bytes")
+    for owner in key_owners(books, stamp, (post.by,)):
+        require_free_key(books, block, owner, stamp.idempotency_key, stamp.made_ms)
+    if post.expires_ms >= (end_ms := ends_ms(books, block, stamp)):
+        raise Refused(Reason.BAD_DRAFT, f"the deadline must be before {time_text(end_ms)}")
 
 
 def require_deadline(expires_ms: int, block: BlockContext) -> None:
@@ -344,10 +344,7 @@ class DeclineDraftRule:
 
     def execute(self, books: Books, operation: DeclineDraft, block: BlockContext) -> None:
         row = _require_part(books, block, operation.draft, operation.by)
-        # A stranger could simulate the posting and declining of a guessed draft, to learn whether it has settled.
-        together = books.signed.transaction.operations if books.signed else ()
-        is_new = any(isinstance(each, PostDraft) and each.id == operation.draft for each in together)
-        if not is_new and with_other_routes(books, row).status is DraftStatus.EXECUTED:
+        if with_other_routes(books, row).status is DraftStatus.EXECUTED:
             raise Refused(Reason.DRAFT_ENDED, "executed")
         self._observer.on_decline(books, block, operation.draft, row)
         row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)
@@ -358,8 +355,8 @@ def expire_draft(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: expires a draft after its deadline, and later deletes it or the record of a stamp."""
     if settled := books.row(SettledDraft, SettledDraft.key(reference)):
         books.put(SettledDraft, SettledDraft.key(reference), None)
-        if settled.held_key:
-            books.put(HeldKey, settled.held_key, None)
+        for held_key in settled.held_keys:
+            books.put(HeldKey, held_key, None)
         return 1
     row = _require(books, reference)
     if row.status is DraftStatus.OPEN:

@@ -8,13 +8,18 @@ Two drafts that were prepared separately have different stamps. If they have the
 settle holds it until the other has expired (``idempotency/rules.py``). The ledger forgets a direct call's key after
 the key's lifetime, so a draft with a key of its author's choice lasts no longer than that.
 
+The key is its author's, who may be any of the signers. So the signers also hold it jointly: two machines with different
+key files then make drafts of which only one settles, while a buyer still uses up no key of its seller.
+
+The salt is random also with a key, so that nobody can guess a draft's hash and ask whether it has settled.
+
 The stamp comes last so that it sees every asset that the operations have read. A rule must read an asset before it
 relies on a quantity of it (``conditions/reorganisations.py``), so these are all whose reorganisation could matter.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
@@ -25,6 +30,7 @@ from p2pledger.market.conditions.reorganisations import Reorganised, chained_his
 from p2pledger.market.features.idempotency.rules import HeldKey, lifetime_ms, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
@@ -46,19 +52,19 @@ class SettledDraft(PartRow):
     kind: ClassVar[int] = 12
 
     transaction: bytes
-    held_key: bytes
-    """The key of its ``HeldKey`` row, if it has one."""
+    held_keys: tuple[bytes, ...]
+    """The keys of its ``HeldKey`` rows."""
 
 
 class StampDraftRule:
     """Records that a draft has settled.
 
     who may     anybody
-    signed by   by, if it is given
+    signed by   by, if it is given, and joint_owners
     needs       the last place in a transaction with other operations; a draft that has not settled by any route; a
                 date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
-                operations use; with by, an unused idempotency key, and a date within the key's lifetime unless the salt
-                begins with "ref:"
+                operations use; with by, an idempotency key that neither it nor the group of joint owners has used, and
+                a date within the key's lifetime unless the key begins with "ref:"
     changes     the draft has settled, and holds the key; the record's deletion is scheduled
     refuses     (already_done), bad_draft, draft_ended, key_reused
     """
@@ -69,32 +75,59 @@ class StampDraftRule:
             require_unsettled(books, books.signed.transaction.operations)
         if operation.by:
             yield signer_of(books, operation.by)
+        for account in operation.joint_owners:
+            yield signer_of(books, account)
 
     def execute(self, books: Books, operation: StampDraft, block: BlockContext) -> None:
+        if len(operation.idempotency_key) != (DIGEST_BYTES if operation.by or operation.joint_owners else 0):
+            raise Refused(Reason.BAD_DRAFT, f"a stamp has an owner and a key of {DIGEST_BYTES} bytes, or neither")
+        if operation.joint_owners and not operation.by:
+            raise Refused(Reason.BAD_DRAFT, "a stamp with joint owners needs an author")
         if operation.made_ms > block.time_ms + DAY_MS:
             raise Refused(Reason.BAD_DRAFT, "the draft is dated in the future")
         if operation.expires_ms < block.time_ms:
             raise Refused(Reason.DRAFT_ENDED, f"it was made more than {STAMP_LIFETIME_DAYS} days ago")
-        if operation.has_chosen_key and operation.made_ms + lifetime_ms(books, block) <= block.time_ms:
+        if operation.has_chosen_key and ends_ms(books, block, operation) <= block.time_ms:
             raise Refused(Reason.DRAFT_ENDED, "its idempotency key has expired, so a direct call may have paid it")
         for asset in sorted(books.assets_read()):
             _, reorganised_ms = find_last_reorganisation(books, asset)
             if operation.made_ms < reorganised_ms:
                 raise Refused(Reason.DRAFT_ENDED, f"void after a reorganisation of {asset_text(asset)}")
-        if operation.by:
-            require_free_key(books, block, operation.by, operation.salt, operation.made_ms)
+        owners = key_owners(books, operation)
+        for owner in owners:
+            require_free_key(books, block, owner, operation.idempotency_key, operation.made_ms)
         if books.signed is None:  # A view that tries operations has no transaction.
             return
         *others, last = operations = books.signed.transaction.operations
         if not others or last != operation or any(isinstance(each, StampDraft) for each in others):
             raise Refused(Reason.BAD_DRAFT, "one stamp follows the draft's other operations")
-        identity, held_key, until_ms = _identity(operations), b"", operation.expires_ms
-        if operation.by:
-            held_key = HeldKey.key_of(books, operation.by, operation.salt)
+        identity, until_ms = _identity(operations), operation.expires_ms
+        held_keys = tuple([HeldKey.key_of(books, owner, operation.idempotency_key) for owner in owners])
+        for held_key in held_keys:
             books.put(HeldKey, held_key, HeldKey(books.signed.id, is_request=False))
+        if held_keys:
             until_ms = block.time_ms + lifetime_ms(books, block) + STAMP_LIFETIME_DAYS * DAY_MS
-        books.put(SettledDraft, SettledDraft.key(identity), SettledDraft(books.signed.id, held_key))
+        books.put(SettledDraft, SettledDraft.key(identity), SettledDraft(books.signed.id, held_keys))
         schedule(books, until_ms + 1, DueKind.DRAFT_EXPIRY, identity)
+
+
+def ends_ms(books: Books, block: BlockContext, stamp: StampDraft) -> int:
+    """Return the time before which a stamped draft can settle."""
+    key_ends_ms = stamp.made_ms + lifetime_ms(books, block)
+    return min(stamp.expires_ms, key_ends_ms) if stamp.has_chosen_key else stamp.expires_ms
+
+
+def key_owners(books: Books, stamp: StampDraft, asking: Container[bytes] | None = None) -> list[bytes]:
+    """Return the owners of a stamp's key: its author, and an identifier that stands for a group of joint owners.
+
+    With ``asking``, only the owners that include one of these accounts. A stranger must not learn if a key is used.
+    """
+    owners = []
+    for accounts in ((stamp.by,), stamp.joint_owners) if stamp.by else ():
+        group = sorted({signer_of(books, account) for account in accounts})
+        if any(asking is None or account in asking for account in group):
+            owners.append(group[0] if len(group) == 1 else tagged_hash(POSTED_DRAFT_TAG, b"owners" + b"".join(group)))
+    return [*dict.fromkeys(owners)]
 
 
 def find_settled(books: Books, operations: Sequence[Operation]) -> SettledDraft | None:

@@ -18,6 +18,8 @@ key that it has filled beyond the page takes no further call, which might repeat
 
 From rules version 10 on, an approval request or a settled draft can *hold* a key. Both outlive a use, so a held key has
 a row of its own, which its holder deletes. While it exists, the key is refused on every route.
+A draft can be made within a use's lifetime and settle a lifetime later. So a use is also kept in a third period, which
+direct calls do not read.
 
 A repeat pays no fee, but is recorded in REPLAY. Otherwise anybody could submit it again once the key has expired.
 
@@ -52,6 +54,8 @@ MAX_COMPARED_WITH_EXPIRY: Final = 64
 CONTENT_SUFFIX_BYTES: Final = 12
 """How much of its content ends the key of a dated use, so that it does not overwrite another expired call."""
 _MIN_JUMP_MS: Final = 600_000
+_KEPT_PERIODS: Final = 3
+"""From rules version 10 on. Earlier versions keep only the two live ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,8 +211,9 @@ def require_free_key(books: Books, block: BlockContext, account: bytes, key: byt
     """Refuse with ``key_reused`` if an account's key is held, or has a use that had not expired at ``at_ms``."""
     if held := books.row(HeldKey, HeldKey.key_of(books, account, key)):
         raise Refused(Reason.KEY_REUSED, held.text)
-    for period in live_periods(books):
-        page = read_uses(books, block, period, key, signer_of(books, account))
+    current = int.from_bytes(live_periods(books)[-1])
+    for number in range(max(0, current - _KEPT_PERIODS + 1), current + 1):
+        page = read_uses(books, block, number.to_bytes(4), key, signer_of(books, account))
         if live := drop_expired(books, block, page, min(at_ms, block.time_ms)):
             raise Refused(Reason.KEY_REUSED, f"transaction {live[0].transaction.hex()[:16]}")
         if len(page) == MAX_COMPARED_WITH_EXPIRY:  # A full page may hide a live use.
@@ -250,8 +255,9 @@ def forget_keys(branch: core.Branch, block: BlockContext, limit: int, *, has_tra
         period = replace(period, busy_ms=block.time_ms if has_transactions else 0)
     if period != before:
         branch.put(Table.SHARED, KeyPeriod.key(), period.encode())
+    kept = _KEPT_PERIODS if block.has(Gate.HELD_KEYS) else 2
     for kind in UsedKey, UsedContent:
-        _delete_before(branch, kind, period.number - 1, limit)
+        _delete_before(branch, kind, max(0, period.number - kept + 1), limit)
     if not _has_keys(branch):
         branch.delete(Table.SHARED, KeyPeriod.key())
 

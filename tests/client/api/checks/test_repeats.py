@@ -201,3 +201,12 @@ def test_a_fill_at_another_hidden_price_is_not_called_a_repeat(market):
     with pytest.raises(InvalidInput, match="was entered at another price") as refusal:
         market.enter(VENUE, "ORDER-7", legs=legs(101))
     assert refusal.value.code == "terms_differ"
+
+
+def test_nor_is_it_in_the_same_bulk_call(market):
+    def fill(price):
+        payments = f"{BUYER},{VENUE},{CASH},{price + 1}", f"{VENUE},{SELLER},{CASH},{price}"
+        return "instruct", market.fields(VENUE, "ORDER-8", legs=[f"{SELLER},{BUYER},{BOND},1", *payments])
+
+    outcomes = market.ledger.each_of([fill(100), fill(101), fill(100), fill(101)])
+    assert sorted(each.reason.title for each in outcomes) == ["identifier_used", "ok", "terms_differ", "terms_differ"]

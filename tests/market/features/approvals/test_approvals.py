@@ -84,7 +84,8 @@ def test_a_unique_step_is_executed_once_whichever_requests_have_it():
     world, (rent, fee, tax) = firm(), (bytes([number]) * 16 for number in range(3))
 
     def request(*salts):
-        operations = requesting(ALICE, [[PAY]] * len(salts), world.now_ms + DAY_MS, world.height.to_bytes(16), salts)
+        steps, expires_ms = [[PAY]] * len(salts), world.now_ms + DAY_MS
+        operations = requesting(ALICE, steps, expires_ms, world.height.to_bytes(16), salts, separate=True)
         return operations[0].id, send(world, "ann", *operations)
 
     first, _ = request(rent, fee)
@@ -180,7 +181,7 @@ def test_rejected_and_expired_requests_free_the_queue_and_leave_the_state(monkey
     assert send(world, "cat", DecideApproval(rejected, ALICE, False)) == "ok"
     world.pass_days(0.01)
     approve(world, expired := prepare(world, [PAY]))
-    assert send(world, "ann", *requesting(ALICE, [[PAY]] * 2, world.now_ms + DAY_MS)[:2]) == "ok"
+    assert send(world, "ann", *requesting(ALICE, [[DELIVER]] * 2, world.now_ms + DAY_MS)[:2]) == "ok"
     world.pass_days(3.1)
     assert [shown(world, each).request.status for each in (rejected, expired)] == ["rejected", "expired"]
     assert execute(world, expired, PAY) == approve(world, rejected) == "approval_ended"

@@ -6,10 +6,9 @@ from itertools import permutations
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft, StampDraft
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.market.features.approvals.requests import requesting
@@ -123,14 +122,3 @@ def test_a_posting_that_has_settled_elsewhere_stays_executed(event):
         world.pass_days(12)
     line = seen(world, DraftLine, "posted_draft", post.id)
     assert (line.status, line.reason[:16]) == ("executed", "by another route")
-
-
-def test_no_refusal_confirms_a_strangers_guess_of_a_draft_with_a_key():
-    world = founded()
-    draft = Transfer(ALICE, BOB, CASH, 7), StampDraft(key_digest("INV-1"), world.now_ms, ALICE)
-    world.do(list(draft), "alice")
-    world.refuse("unauthorised", list(draft), "carol")
-    guess = posting(world, *draft, by="carol")
-    world.do([guess, DeclineDraft(guess.id, guess.by)], "carol")  # A simulation of this leaves no trace.
-    world.do(posting(world, *draft, by="carol"), "carol")
-    world.refuse("already_done", posting(world, *draft), "alice")

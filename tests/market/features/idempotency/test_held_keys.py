@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.features.idempotency.rules import HeldKey
+from p2pledger.market.features.idempotency.rules import HeldKey, UsedKey
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
-from p2pledger.primitives.market.drafts import REFERENCE_KEY_PREFIX, StampDraft
+from p2pledger.primitives.market.drafts import REFERENCE_KEY_PREFIX, ExecuteDraft, StampDraft
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.drafts.drafts import posting
@@ -47,7 +47,7 @@ def test_of_a_direct_call_and_a_request_in_one_block_only_the_first_counts(step)
     assert titles(world, *[direct(world), world.signed(request(world), "alice")][::step]) == ["ok", "key_reused"]
 
 
-def test_a_request_holds_its_key_until_a_week_after_its_deadline():
+def test_a_request_holds_its_key_until_ten_days_after_its_execution():
     world = founded()
     world.do(first := request(world), "alice")
     world.refuse("key_reused", request(world), "alice", rule=f"approval request {first[0].id.hex()[:16]}")
@@ -55,7 +55,7 @@ def test_a_request_holds_its_key_until_a_week_after_its_deadline():
     world.pass_days(19)
     assert titles(world, direct(world)) == ["key_reused"]
     world.do(execution(first), "alice")
-    world.pass_days(7)
+    world.pass_days(9)
     assert titles(world, direct(world)) == ["key_reused"]
     world.pass_days(2)
     assert (titles(world, direct(world)), [*world.books.rows(HeldKey)]) == (["ok"], [])
@@ -86,7 +86,7 @@ def test_a_key_of_another_length_is_refused():
 
 
 def draft(world, age_ms=0):
-    return [PAYMENT, StampDraft(KEY, world.now_ms - age_ms, ALICE)]
+    return [PAYMENT, StampDraft(bytes(16), world.now_ms - age_ms, ALICE, KEY)]
 
 
 ROUTES = direct, lambda world: world.signed(request(world), "alice"), lambda world: world.signed(draft(world), "alice")
@@ -101,7 +101,7 @@ def test_of_a_draft_and_any_other_route_only_the_first_counts(route, step):
 
 
 def referenced_draft(world, age_ms=0):
-    return [PAYMENT, StampDraft(REFERENCE_KEY_PREFIX + bytes(12), world.now_ms - age_ms, ALICE)]
+    return [PAYMENT, StampDraft(bytes(16), world.now_ms - age_ms, ALICE, REFERENCE_KEY_PREFIX + bytes(12))]
 
 
 @pytest.mark.parametrize(("days", "reason"), [(4, "key_reused"), (6, "draft_ended"), (59, "draft_ended")])
@@ -138,3 +138,71 @@ def test_nobody_uses_up_or_probes_the_key_of_another():
     world.refuse("key_reused", posting(world, *foreign), "alice")
     world.do(probe := posting(world, *foreign, by="bob"), "bob")
     assert [seen(world, DraftLine, "posted_draft", each.id).status for each in (own, probe)] == ["expired", "open"]
+
+
+def pass_busy_days(world, days):
+    """Let the periods of keys end, which takes blocks as well as time."""
+    for _ in range(2 * days):
+        world.wait_until(world.now_ms + DAY_MS // 2)
+        world.height += world.spec.parameters.replay_window + 1
+        world.block()
+
+
+@pytest.mark.parametrize("start_days", [0, 4, 5])
+def test_the_ledger_knows_a_direct_call_for_as_long_as_a_draft_of_its_lifetime_can_settle(start_days):
+    world = founded()
+    assert titles(world, direct(world, Transfer(BOB, ALICE, CASH, 1), "bob")) == ["ok"]  # It starts the periods.
+    pass_busy_days(world, start_days)
+    assert titles(world, direct(world)) == ["ok"]
+    pass_busy_days(world, 4)
+    waiting = draft(world)
+    pass_busy_days(world, 4)
+    assert titles(world, world.signed(waiting, "alice")) == ["key_reused"]
+    world.do(draft(world), "alice")
+    pass_busy_days(world, 10)
+    assert not [*world.books.rows(UsedKey)]
+
+
+def test_the_ledger_knows_an_executed_request_for_as_long_too():
+    world = founded()
+    world.do(first := request(world, days=1), "alice")
+    world.do(execution(first), "alice")
+    world.pass_days(4.5)
+    waiting = draft(world)
+    world.pass_days(4.5)
+    world.refuse("key_reused", waiting, "alice")
+
+
+def test_a_posting_ends_before_its_key_does():
+    world = founded()
+    waiting = draft(world, age_ms=3 * DAY_MS)
+    late = replace(posting(world, *waiting), expires_ms=waiting[-1].made_ms + 5 * DAY_MS)
+    world.refuse("bad_draft", late, "alice")
+    world.do(post := replace(late, expires_ms=late.expires_ms - 1), "alice")
+    world.do([ExecuteDraft(post.id, ALICE), *waiting], "alice", at_ms=post.expires_ms)
+
+
+def swap(world, author, other="bob"):
+    legs = Transfer(ALICE, account(other), CASH, 7), Transfer(account(other), ALICE, CASH, 1)
+    return [*legs, StampDraft(bytes(16), world.now_ms, account(author), KEY, (ALICE, account(other)))]
+
+
+def test_the_signers_of_a_draft_hold_its_key_jointly_but_not_each_alone():
+    world = founded()
+    world.do(post := posting(world, *swap(world, "alice")), "alice")
+    world.do(swap(world, "bob"), "alice", "bob")
+    world.refuse("key_reused", swap(world, "alice"), "alice", "bob")
+    world.refuse("key_reused", posting(world, *swap(world, "alice")), "alice")
+    assert seen(world, DraftLine, "posted_draft", post.id).status == "expired"
+    world.do(swap(world, "carol", "carol"), "alice", "carol")
+    assert titles(world, direct(world)) == ["ok"]
+    world.pass_days(66)
+    assert not [*world.books.rows(HeldKey)]
+
+
+def test_joint_owners_must_sign_and_need_an_author_and_a_key():
+    world = founded()
+    stamp = swap(world, "alice")[-1]
+    world.refuse("unauthorised", [PAYMENT, stamp], "alice")
+    for changes in {"by": b""}, {"idempotency_key": b"short"}, {"by": b"", "joint_owners": ()}:
+        world.refuse("bad_draft", [PAYMENT, replace(stamp, **changes)], "alice", "bob")

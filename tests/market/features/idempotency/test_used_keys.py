@@ -135,7 +135,7 @@ def test_the_index_of_a_shared_key_lasts_as_long_as_its_uses():
     uses = unpack(KeyUses, views.view(world.version, world.place, key("bob").public_key, "key_uses", query))
     assert [line.transaction for line in uses.lines] == [SignedTransaction.decode(sent[-1]).id]
     with world.version.branch() as branch:
-        branch.put(Table.SHARED, KeyPeriod.key(), KeyPeriod(2, world.now_ms, 0).encode())
+        branch.put(Table.SHARED, KeyPeriod.key(), KeyPeriod(3, world.now_ms, 0).encode())
         forget_keys(branch, world.place, 2)
         assert len(branch.scan(Table.SHARED, UsedContent.prefix())) == 1
         forget_keys(branch, world.place, len(sent))
@@ -204,7 +204,7 @@ def test_a_block_deletes_a_bounded_number_of_keys():
     for period in range(2):
         run(world, *(keyed(world, key=bytes([period, n]) * 8) for n in range(3)))
     with world.version.branch() as branch:
-        branch.put(Table.SHARED, KeyPeriod.key(), KeyPeriod(3, world.now_ms, 0).encode())
+        branch.put(Table.SHARED, KeyPeriod.key(), KeyPeriod(4, world.now_ms, 0).encode())
         for left in 2, 0:
             forget_keys(branch, world.place, 4)
             assert len(branch.scan(UsedKey.table, UsedKey.prefix())) == left
@@ -298,7 +298,7 @@ def test_a_date_in_the_far_future_keeps_no_row():
     write_parameter(world, "replay_window", 1)
     world.spec = replace(world.spec, parameters=replace(world.spec.parameters, replay_window=1))
     assert run(world, dated(world, 2**64 - 1), dated(world, 2**64 - 1)) == ["ok", "already_done"]
-    for _ in range(4):
+    for _ in range(7):
         run(world, at_ms=world.now_ms + 5 * DAY_MS)
     assert not [*world.books.rows(UsedKey), *world.books.rows(KeyPeriod)]
 

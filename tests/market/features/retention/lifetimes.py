@@ -46,7 +46,7 @@ DELETED_WHEN_FINISHED = {
     "instruments": "Counting",
     "governance": "PendingRow TimerRow HeightRow",
     "recovery": "GuardiansChange",
-    "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage UniqueStep ExecutedUniqueStep",
+    "approvals": "ApprovalRow ApprovalStep AccountApproval ApprovalUsage UniqueStep ExecutedUniqueStep StepBusiness",
     "bookings": "UnpairedBooking TradeList",
     "drafts": "DraftRow AccountDraft OpenDrafts SettledDraft",
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",

@@ -284,6 +284,22 @@ def test_clerks_act_for_a_customer_and_see_the_ledgers_terms(closed, office):
         desk.ben.queue("held", 1)
 
 
+def test_a_clerk_is_asked_before_she_requests_what_a_colleague_has(closed, office):
+    with office(closed, [side(US, "A-1", 7, "700")]) as desk:
+        desk.ben.queue("open", 1)
+        desk.ben.review("hold")
+        desk.ben.sign()
+        for answer, count in (False, 1), (True, 2):
+            desk.ann.queue("open", 1)
+            desk.ann.run(
+                "const [yes] = arguments; window.confirm = (text) => (window.asked = text, yes)", answer
+            )
+            desk.ann.review("hold")
+            desk.ann.sign()
+            assert "An equal step is waiting" in desk.ann.run("return window.asked")
+            desk.ann.queue("approvals", count)
+
+
 def test_an_import_is_a_table_of_trades_and_other_steps_show_their_terms(closed, office):
     ledger, steps = (
         closed.ledger(US),

@@ -1,4 +1,4 @@
-"""Recognises a side that comes again under another salt, with the same own reference and terms."""
+"""Recognises a side that comes again under another salt, and a further fill that comes under a used one."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Instruct, Leg, message_salt, own_reference_salt
+from p2pledger.primitives.market.repeats import is_named_by_terms, omitted_payments, private_prices
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 
@@ -36,6 +37,19 @@ class Repeated(Refused):
     def __init__(self, repeated: bytes) -> None:
         super().__init__(Reason.IDENTIFIER_USED, f"it repeats instruction {repeated.hex()[:16]}")
         self.repeated = repeated
+
+
+def require_equal_prices(books: Books, block: BlockContext, operation: Instruct, entered: InstructionRow) -> None:
+    """Refuse with ``terms_differ`` a fill that has a used identifier only because its salt omits a hidden price.
+
+    A job that may run twice would take ``identifier_used`` for done. A hidden price needs a third leg.
+    """
+    if not block.has(Gate.HIDDEN_PRICES_COMPARED) or not is_named_by_terms(operation):
+        return
+    if 2 < operation.leg_count == entered.leg_count <= LEGS_IN_BASE_COST:
+        new = set(operation.legs) - {Leg(x.giver, x.taker, x.asset, x.amount) for x in legs_of(books, operation.id)}
+        if new and new <= omitted_payments(operation) and new & private_prices(operation):
+            raise Refused(Reason.TERMS_DIFFER, "another price: give this fill its own reference")
 
 
 def require_no_repeat(books: Books, block: BlockContext, operation: Instruct) -> None:

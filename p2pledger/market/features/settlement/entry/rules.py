@@ -40,7 +40,7 @@ from p2pledger.market.features.settlement.entry.dates import (
 from p2pledger.market.features.settlement.entry.holds import holders_of_firm, set_hold, take_back_holds
 from p2pledger.market.features.settlement.entry.legs import take_legs
 from p2pledger.market.features.settlement.entry.rejections import can_be_resent, end_rejection, reject
-from p2pledger.market.features.settlement.entry.repeats import require_no_repeat
+from p2pledger.market.features.settlement.entry.repeats import require_equal_prices, require_no_repeat
 from p2pledger.market.features.settlement.entry.unmatched import with_expiry
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.fees import is_digest_for
@@ -117,7 +117,7 @@ class InstructRule:
                 or conflict with it
     refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
-                venue_off, over_limit; for a side: retired, bad_netting, cycle_closed
+                venue_off, over_limit; for a side: retired, bad_netting, cycle_closed; for a fill: terms_differ
     """
 
     def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
@@ -127,7 +127,8 @@ class InstructRule:
         permissions.require(books, block, operation.by, operation.code)
         require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
         identifier = operation.id
-        if books.row(InstructionRow, identifier) is not None:
+        if (entered := books.row(InstructionRow, identifier)) is not None:
+            require_equal_prices(books, block, operation, entered)
             raise Refused(Reason.IDENTIFIER_USED)
         require_not_retired(books, identifier)
         if block.has(Gate.FIRMS_MATCH):

@@ -105,7 +105,16 @@ async function perform(action, sender, group, note, kept) {
     if (steps.length || !group.steps.length) await sender.reject(group, steps.length < group.steps.length ? steps : [], note);
     return "rejected";
   }
-  return sender.needsApproval ? sender.prepare(lists, note).then(() => "requested") : sender.submit(lists);
+  return sender.needsApproval ? request(sender, lists, note).then(() => "requested") : sender.submit(lists);
+}
+
+async function request(sender, lists, note) {
+  try {
+    await sender.prepare(lists, note);
+  } catch (error) {
+    if (error.code !== "equal_step" || !confirm(`${error.hint}\n\n${t("review.separate.sure")}`)) throw error;
+    await sender.prepare(lists, note, true);
+  }
 }
 
 /**

@@ -77,6 +77,7 @@ export class Sender {
   async #require(operations) {
     const [{ code, reason, rule }] = await this.submit([operations]);
     if (this.payer !== this.by && ["unknown_account", "cannot_pay_fee"].includes(code)) throw new Problem({ code: "fee_account", detail: this.payer });
+    if (code === "already_booked") throw new Problem({ code: "equal_step", detail: "", hint: rule });
     if (code !== "ok") throw new Problem({ code: "ledger_refused", detail: reason, hint: rule });
   }
 
@@ -84,14 +85,14 @@ export class Sender {
     return this.#require([encodeOperation("decide_approval", { approval, by: this.by, approve, steps: bitmap(steps), reason })]);
   }
 
-  /** Posts an approval request with a step for each list of operations. */
-  async prepare(lists, note) {
+  /** Posts an approval request with a step for each list of operations. Unless they are `separate`, the ledger refuses one that is pending. */
+  async prepare(lists, note, separate = false) {
     const steps = lists.map((operations) => ({ salt: randomSalt(), operations }));
     const [digest, ...rests] = stepDigests(steps);
     const expires = Date.parse((await get("status")).ledger_now_at) + 3 * DAY_MS;
     const request = encodeOperation("request_approval", { by: this.by, salt: randomSalt(), digest, step_count: steps.length, expires_ms: expires, note });
     const approval = taggedHash("ap1", bytesOf(request));
-    const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at], unique: false })]);
+    const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at], unique: false, ...(separate && { separate }) })]);
     const [first, ...others] = batches([[request], ...added], Math.min(POSTED_AT_ONCE, this.network.parameters.max_operations), MAX_STEP_BYTES);
     await this.#require(first.flat());
     try {
