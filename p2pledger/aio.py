@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from contextvars import copy_context
+from decimal import Decimal
 from functools import partial, update_wrapper
 from pathlib import Path
 from types import TracebackType
@@ -27,6 +28,7 @@ from anyio.from_thread import BlockingPortal
 from p2pledger import sync
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
+from p2pledger.client.api.code.typed_calls import ApplicationT, create_proxy
 from p2pledger.client.api.features.events import Event
 from p2pledger.client.api.features.executions import Execution
 from p2pledger.client.api.market import Market
@@ -230,6 +232,20 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
     def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
         """An object with a method for each market operation: ``await ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
+
+    def app(
+        self,
+        kind: type[ApplicationT],
+        /,
+        *,
+        by: str | Keypair = "",
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        once: str = NO_KEY,
+        timeout_s: float = 60.0,
+    ) -> ApplicationT:
+        """Return the proxy of ``p2pledger.Ledger.app``, whose methods are awaited in asyncio."""
+        proxy: ApplicationT = create_proxy(kind, self, is_async=True, by=by, pay=pay, once=once, timeout_s=timeout_s)
+        return proxy
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None

@@ -14,16 +14,17 @@ Give it to ``Cluster``, ``Sandbox`` or a command as ``application="counter.py:Co
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from p2pledger.primitives.applications.calls import Call
 from p2pledger.primitives.applications.interface import (
     Application,
-    Call,
     Reject,
     invariant,
     query,
     scheduled,
     transaction,
 )
-from p2pledger.primitives.applications.values import Account
+from p2pledger.primitives.applications.scalars import Account
+from p2pledger.primitives.applications.tables import Table
 
 if TYPE_CHECKING:
     from p2pledger.client.api.code.application_results import (
@@ -51,6 +52,7 @@ __all__ = [
     "Reject",
     "Rejected",
     "Store",
+    "Table",
     "WakeUp",
     "invariant",
     "query",
@@ -59,7 +61,6 @@ __all__ = [
 ]
 
 # A node loads an application's file, and must not load the client with it. A client needs no rules.
-_RESULTS = "ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected"
 _HOMES = {
     **dict.fromkeys(
         ("ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected", "WakeUp"),

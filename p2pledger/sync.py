@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
+from decimal import Decimal
 from functools import partial, update_wrapper
 from pathlib import Path
 from types import TracebackType
@@ -32,6 +33,7 @@ from anyio.from_thread import BlockingPortal
 from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
+from p2pledger.client.api.code.typed_calls import ApplicationT, create_proxy
 from p2pledger.client.api.features.events import Event
 from p2pledger.client.api.features.events import Stream as EventStream
 from p2pledger.client.api.features.executions import Execution
@@ -345,6 +347,22 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
     def market(self) -> Market[Outcome]:
         """An object with a method for each market operation: ``ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
+
+    def app(
+        self,
+        kind: type[ApplicationT],
+        /,
+        *,
+        by: str | Keypair = "",
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        once: str = NO_KEY,
+        timeout_s: float = 60.0,
+    ) -> type[ApplicationT]:
+        """Like ``p2pledger.Ledger.app``, with methods that block. A type checker takes the proxy for the class."""
+        proxy: type[ApplicationT] = create_proxy(
+            kind, self, is_async=False, by=by, pay=pay, once=once, timeout_s=timeout_s
+        )
+        return proxy
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None

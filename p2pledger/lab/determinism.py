@@ -7,7 +7,9 @@ that outlives a call. It answers with its changed rows and receipt codes if a ro
 
 from __future__ import annotations
 
+import ctypes
 import datetime
+import gc
 import os
 import pickle
 import subprocess
@@ -21,7 +23,7 @@ from contextlib import suppress
 from functools import partial, wraps
 from itertools import count
 from pathlib import Path
-from typing import IO, Any, Final, Self
+from typing import IO, Any, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -208,17 +210,16 @@ def _shift_clocks() -> None:
             read = getattr(time, reader)  # The guards of metered code know it by its name, which it keeps.
             setattr(time, reader, wraps(read)(lambda read=read, shift=shift: read() + shift))
 
-    class Shifted(datetime.datetime):
-        @classmethod
-        def now(cls, tz: datetime.tzinfo | None = None) -> Self:
-            return cls.fromtimestamp(time.time(), tz)
+    def now(cls: type[datetime.datetime], tz: datetime.tzinfo | None = None) -> datetime.datetime:
+        return cls.fromtimestamp(time.time(), tz)
 
-        @classmethod
-        def utcnow(cls) -> Self:
-            return cls.now(datetime.UTC).replace(tzinfo=None)
+    def utcnow(cls: type[datetime.datetime]) -> datetime.datetime:
+        return cls.now(datetime.UTC).replace(tzinfo=None)
 
-    Shifted.__name__ = Shifted.__qualname__ = "datetime.datetime"  # Its repr stays the same.
-    vars(datetime)["datetime"] = Shifted
+    # The class itself is changed: annotations, pydantic and isinstance would not take a subclass for it.
+    [members] = gc.get_referents(vars(datetime.datetime))
+    members.update(now=classmethod(now), utcnow=classmethod(utcnow))
+    ctypes.pythonapi.PyType_Modified(ctypes.py_object(datetime.datetime))
 
 
 def _serve() -> None:

@@ -27,6 +27,7 @@ from p2pledger.client.api.code.application_results import (
     result_of_query,
     wake_ups_of,
 )
+from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
 from p2pledger.client.api.ledger_base import FieldInput, normalise_value
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
 from p2pledger.client.api.preparing.amendments import confirm_dropped_items
@@ -45,6 +46,7 @@ from p2pledger.lab.determinism import InvariantBroken, Twin
 from p2pledger.market.conditions.applications import require_application, schedule_upgrade
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications.invariants import broken_invariants
+from p2pledger.market.features.applications.table_checks import unreadable_rows
 from p2pledger.market.holdings import queries
 from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.overview.views import response_of
@@ -53,6 +55,7 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.rule import Refused as RuleRefused
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
+from p2pledger.primitives.applications.calls import Call, ValueT
 from p2pledger.primitives.applications.code import require_votable
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
@@ -264,20 +267,33 @@ class Sandbox(Chain):
         if self.time_ms < end_ms:
             self.execute(self.build(time_ms=end_ms))
 
+    def app(
+        self,
+        kind: type[ApplicationT],
+        /,
+        *,
+        by: str | Keypair = "",
+        pay: Mapping[str, str | int | Decimal] | None = None,
+    ) -> type[ApplicationT]:
+        """Like ``Ledger.app``, with methods that block. A type checker takes the proxy for the class."""
+        proxy: type[ApplicationT] = create_proxy(kind, self, is_async=False, by=by, pay=pay)
+        return proxy
+
     def call(
         self,
-        method: str,
+        method: str | Call[ValueT],
         /,
         *,
         by: str | Keypair,
         pay: Mapping[str, str | int | Decimal] | None = None,
         **arguments: object,
-    ) -> CallResult:
+    ) -> CallResult[ValueT]:
         """Execute a call of the application in a block of its own. It returns and raises as ``Ledger.call`` does.
 
         The refusal of a call that has raised an exception has the traceback in its ``why``.
         """
-        result = self.execute(self.build([self.sign_call(method, by=by, pay=pay, **arguments)]))
+        call = complete_call(method, arguments, by, pay)
+        result = self.execute(self.build([self.sign_call(call, by=by)]))
         [receipt] = result.receipts()
         outcome = Outcome(
             receipt.id, self.height, self.time_ms, receipt.code, receipt.operation, result.rules.get(0, "")
@@ -288,11 +304,12 @@ class Sandbox(Chain):
                 if fault.reference == outcome.id:
                     refusal.why = f"{fault.summary}\n{fault.traceback}"
             raise refusal
-        return CallResult(decode_result(self._view("application_result", self.height, outcome.id, 0).value), outcome)
+        value = decode_result(self._view("application_result", self.height, outcome.id, 0).value)
+        return CallResult(call.decode(value), outcome)
 
     def sign_call(
         self,
-        method: str,
+        method: str | Call[object],
         /,
         *,
         by: str | Keypair,
@@ -303,19 +320,20 @@ class Sandbox(Chain):
         key, account = (
             (self.keypair(by), self.account(by)) if isinstance(by, str) else (by, account_of_key(by.public_key))
         )
-        data = self._encode_arguments("transaction", method, arguments)
-        payments = payments_of(pay, self._decimals()) or None
-        call = self.operation("call_application", by=account.hex(), method=method, arguments=data, payments=payments)
+        given = complete_call(method, arguments, by, pay)
+        name, data = given.method, self._encode_arguments("transaction", given.method, given.arguments)
+        payments = payments_of(given.pay, self._decimals()) or None
+        call = self.operation("call_application", by=account.hex(), method=name, arguments=data, payments=payments)
         valid_until = self.height + self.genesis.parameters.replay_window
         return Transaction(self.genesis.network_id, valid_until, self._salt(), account, (call,), self._max_fee).sign(
             [key]
         )
 
-    def query(self, method: str, /, **arguments: object) -> QueryResult:
+    def query(self, method: str | Call[ValueT], /, **arguments: object) -> QueryResult[ValueT]:
         """Return the result of one of the application's queries. It raises as ``Ledger.query`` does."""
-        return result_of_query(
-            self._view("application_query", method, self._encode_arguments("query", method, arguments))
-        )
+        call = complete_call(method, arguments)
+        data = self._encode_arguments("query", call.method, call.arguments)
+        return result_of_query(self._view("application_query", call.method, data), call)
 
     def application_events(self, *, after: int = 0) -> list[ApplicationEvent]:
         """Return up to 500 of the application's events after the number ``after``."""
@@ -350,9 +368,14 @@ class Sandbox(Chain):
             self.execute(self.build())
         if ((row := require_application(Books(self.state))).name, row.digest) != (code.name, code.digest):
             what = f"{code.name}.migrate has failed, so the old version stays"
-            reason = "" if traceback and status.reason == Reason.APPLICATION_FAILED.title else status.reason
+            # Under rules version 9, only the newest event has the reason.
+            newest = self.application_events(after=self._view("application").last_event - 1)[0]
+            reason = status.reason or newest.fields.get("reason", "")
+            reason = "" if traceback and reason == Reason.APPLICATION_FAILED.title else reason
             why = "\n".join(filter(None, (traceback, reason))) or "it has raised Reject"
             raise P2PLedgerError(what, why=why, code="upgrade_failed")
+        for sentence in unreadable_rows(self.state, self._place):
+            raise InvariantBroken(f"{code.name} does not fit the store after its migration", why=sentence)
         return height
 
     def _vote_for_upgrade(self, change: UpgradeApplication) -> None:

@@ -3,6 +3,15 @@
 _GOSSIP_NODE = "address counters disconnect flush join key leave peers publish subscribe wait_for_peers watch_peers"
 
 PUBLIC_METHODS = {
+    "application": {
+        "Account": "of_key of_member",
+        "ApplicationEvent": "decode",
+        "Call": "decode with_options",
+        "Context": "accept balance cancel_wake_up emit height paid pay sender store time_ms wake_at",
+        "Rejected": "detail reason",
+        "Store": "get scan",
+        "Table": "decode delete get has key name put scan",
+    },
     "client": {
         "Client": """aclose actions assets at ballots batch beneficiaries block board book book_bars book_orders
             book_trades books breaks campaign capacity channels check_trades connect contract contracts counters
@@ -23,7 +32,7 @@ PUBLIC_METHODS = {
     "cluster": {
         "Cluster": """add address advance ahead_ms bandwidth client connect consortium cut delay fast_forward faults
             follow_logs genesis heal kill ledger log_path logs loss node nodes open_ledger pause ps restart restore skew
-            snapshot stop""",
+            snapshot stop upgrade_application""",
         "Node": "address genesis ledger name status",
         "Genesis": "check decode encode hashes issued network_id",
     },
@@ -52,6 +61,7 @@ PUBLIC_METHODS = {
         "Ledger": """accept_break find_route pay_by_route side_answers trade_breaks
             aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
+            app application application_events application_wake_ups call query
             approval approvals approve reject request_approval
             draft_of draft_program_call drafts each_of enter_pool enter_sides events executions find_outcome holdings
             confidential_income leave_pool lodge_tickets
@@ -77,7 +87,7 @@ PUBLIC_METHODS = {
         "Verification": "ok",
     },
     "proofs": {
-        "LightClient": "account header holding row sync",
+        "LightClient": "account application_value header holding row sync",
     },
     "replication": {
         "Replica": "disagreements export machine position query read status submit wait_for",
@@ -105,6 +115,7 @@ PUBLIC_METHODS = {
         "MerkleTree": "proof root",
         "Receipt": "decode encode reason sentence succeeded",
         "Sandbox": """account balance build check copy execute height keypair operation record_id screen sign state
+            advance app application_events application_wake_ups call from_backup query sign_call upgrade_application
             state_root time_ms transfer""",
         "Timings": "total_s",
     },

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from p2pledger import InvalidInput
 from p2pledger.primitives.applications.code import load_code
-from p2pledger.primitives.applications.values import Account, decode_key, decode_stored, encode_key, encode_value
+from p2pledger.primitives.applications.keys import decode_key, encode_key
+from p2pledger.primitives.applications.values import Account, decode_stored, encode_value
 
 KEYS = st.tuples(st.text("\0\1\2aé", max_size=4), st.integers(-(2**63), 2**63 - 1), st.binary(max_size=4))
 

@@ -43,8 +43,10 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.features.applications.rows import StoreRow
+from p2pledger.market.features.applications.stored import entry_of, row_key_of
 from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
-from p2pledger.primitives.applications.values import Key, decode_value, encode_key
+from p2pledger.primitives.applications.keys import Key, encode_key
+from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
@@ -189,7 +191,7 @@ class LightClient:
         """
         require_application(self.validators.genesis)
         try:
-            row_key = StoreRow.key(encode_key(key))
+            row_key = row_key_of(encode_key(key))
         except (TypeError, ValueError) as error:
             raise InvalidInput("this is not a key of the store", why=str(error), code="usage") from None
         self.follow_restores(client)
@@ -197,7 +199,8 @@ class LightClient:
         while True:
             height, row = await self.row(client, StoreRow.table, row_key)
             if height >= wanted:
-                return ProvedValue(None if row is None else decode_value(StoreRow.decode(row).value), height)
+                _, value = entry_of(row_key, None if row is None else StoreRow.decode(row))
+                return ProvedValue(decode_value(value) if value else None, height)
             if trio.current_time() > until_s:
                 raise RequestFailed(f"no block certifies the state after height {wanted} yet", code="not_ready")
             await trio.sleep(_PAUSE_S)

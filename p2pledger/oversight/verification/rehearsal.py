@@ -31,6 +31,7 @@ from p2pledger.market.features.applications.context import last_event
 from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.features.applications.rows import ApplicationEvent, ApplicationVersion, ScheduledCall
 from p2pledger.market.features.applications.running import bind_call
+from p2pledger.market.features.applications.table_checks import unreadable_rows
 from p2pledger.market.features.applications.upgrades import is_paged, upgrade
 from p2pledger.market.index.execution import Execution
 from p2pledger.market.rule import BlockContext, Refused
@@ -121,7 +122,7 @@ def _run_upgrade(branch: core.Branch, block: BlockContext, code: ApplicationCode
             why = "; ".join(lines if lines and reason == Reason.APPLICATION_FAILED.title else [*lines, reason])
             return Rehearsal(height, rounds, f"{code.name}.migrate fails: {why}")
         books.post(branch)
-    faults = (*_orphaned_wake_ups(books, code), *broken_invariants(branch, block))
+    faults = (*_orphaned_wake_ups(books, code), *unreadable_rows(branch, block), *broken_invariants(branch, block))
     return Rehearsal(height, rounds, f"after the migration, {faults[0]}" if faults else "")
 
 

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import decimal
+import functools
 import inspect
-import typing
+import sys
 from collections.abc import Callable, Mapping, Sequence
-from decimal import Decimal
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, Literal, NoReturn, TypeVar, overload
+from typing import Any, ClassVar, Concatenate, Final, Literal, NoReturn, ParamSpec, Protocol, TypeVar, cast, overload
 
+from p2pledger.primitives.applications.annotations import is_basic, record_types_in, type_of
+from p2pledger.primitives.applications.calls import Call as Call
+from p2pledger.primitives.applications.calls import (
+    Preparer,
+    PublicMethod,
+    ScheduledMethod,
+    annotations_of,
+    checked_result_of,
+)
 from p2pledger.primitives.applications.isolation import run_isolated
 from p2pledger.primitives.applications.metering.meter import Meter
-from p2pledger.primitives.applications.parameters import type_text
+from p2pledger.primitives.applications.value_types import ANY, Record, TypeMismatch, ValueType
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.applications import MethodLine, MethodParameter
@@ -24,6 +33,10 @@ RESERVED_PARAMETERS: Final = ("by", "pay", "once", "timeout_s")
 HOOKS: Final = ("setup", "migrate")
 _KIND_ATTRIBUTE: Final = "__p2pledger_kind__"
 _CALLER_ATTRIBUTE: Final = "__p2pledger_caller__"
+_SUPPORTED_TYPES_HINT: Final = "See 'p2pledger docs reference/applications'"
+_P = ParamSpec("_P")
+_ContextT = TypeVar("_ContextT")
+_ResultT = TypeVar("_ResultT")
 _FunctionT = TypeVar("_FunctionT", bound=Callable[..., Any])
 
 
@@ -41,6 +54,12 @@ class Application:
     """The roles of each member that signs the workload's calls, by its name."""
     workload_assets: ClassVar[Mapping[str, int]] = MappingProxyType({})
     """The decimals of each asset that the workload pays, by its name."""
+
+    def __init_subclass__(cls, **options: object) -> None:
+        super().__init_subclass__(**options)
+        for name, member in vars(cls).items():
+            if inspect.isfunction(member) and isinstance(preparer := getattr(member, "prepare", None), Preparer):
+                preparer.name = name  # A function that another one has made may have any name of its own.
 
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError(f"self.{name} cannot be set: an application keeps all its state in ctx.store")
@@ -60,21 +79,18 @@ class Reject(Exception):
         self.reason, self.detail = reason, detail
 
 
-class Call:
-    """One call of a workload, with the arguments of ``Ledger.call``. Without ``by``, the tool chooses the signer."""
-
-    __slots__ = ("arguments", "by", "method", "pay")
-
-    def __init__(
-        self, method: str, /, *, by: str = "", pay: Mapping[str, str | int | Decimal] | None = None, **arguments: object
-    ) -> None:
-        self.method, self.by, self.pay, self.arguments = method, by, pay, arguments
+class _Decorator(Protocol):
+    def __call__(
+        self, method: Callable[Concatenate[Any, _ContextT, _P], _ResultT], /
+    ) -> PublicMethod[_ContextT, _P, _ResultT]: ...
 
 
 @overload
-def transaction(method: _FunctionT, /) -> _FunctionT: ...
+def transaction(
+    method: Callable[Concatenate[Any, _ContextT, _P], _ResultT], /
+) -> PublicMethod[_ContextT, _P, _ResultT]: ...
 @overload
-def transaction(*, simulate: Literal["caller"]) -> Callable[[_FunctionT], _FunctionT]: ...
+def transaction(*, simulate: Literal["caller"]) -> _Decorator: ...
 def transaction(method: Any = None, /, *, simulate: str = "") -> Any:
     """Mark a method that clients call with a signed transaction. It may change the store.
 
@@ -85,9 +101,9 @@ def transaction(method: Any = None, /, *, simulate: str = "") -> Any:
 
 
 @overload
-def query(method: _FunctionT, /) -> _FunctionT: ...
+def query(method: Callable[Concatenate[Any, _ContextT, _P], _ResultT], /) -> PublicMethod[_ContextT, _P, _ResultT]: ...
 @overload
-def query(*, access: Literal["caller"]) -> Callable[[_FunctionT], _FunctionT]: ...
+def query(*, access: Literal["caller"]) -> _Decorator: ...
 def query(method: Any = None, /, *, access: str = "") -> Any:
     """Mark a method that only reads. One node answers it, from a final state.
 
@@ -108,9 +124,10 @@ def _mark_for_caller(kind: str, option: str, value: str) -> Callable[[_FunctionT
     return mark
 
 
-def scheduled(method: _FunctionT) -> _FunctionT:
+def scheduled(method: Callable[Concatenate[Any, _ContextT, _P], _ResultT]) -> ScheduledMethod[_ContextT, _P, _ResultT]:
     """Mark a method that ``Context.wake_at`` can schedule. No client can call it."""
-    return _mark(method, "scheduled")
+    marked: Any = _mark(method, "scheduled")
+    return cast("ScheduledMethod[_ContextT, _P, _ResultT]", marked)
 
 
 def invariant(method: _FunctionT) -> _FunctionT:
@@ -121,17 +138,34 @@ def invariant(method: _FunctionT) -> _FunctionT:
 def _mark(method: _FunctionT, kind: str) -> _FunctionT:
     if not inspect.isfunction(method) or hasattr(method, _KIND_ATTRIBUTE):
         raise TypeError(f"@{kind} must be the only such decorator of a plain method")
-    setattr(method, _KIND_ATTRIBUTE, kind)
+    vars(method).update({_KIND_ATTRIBUTE: kind, "prepare": Preparer(method)})
     return method
+
+
+def kind_of(member: object) -> str:
+    """Return the decorator of a member of a class, such as ``query``, or an empty text."""
+    return getattr(getattr(member, "__func__", member), _KIND_ATTRIBUTE, "")
+
+
+class InvalidArgument(Exception):
+    """The class of an argument has refused its fields. The message is short enough for a receipt."""
 
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """A method of a loaded application, its description, and the decimal context of its file."""
+    """A method of a loaded application, its description, and the decimal context of its file.
+
+    ``function`` takes plain arguments, and converts them. ``is_basic`` says that its version is not metered, and so has
+    only the values and keys of rules version 9. ``records`` has the types of that version's records, for events.
+    """
 
     line: MethodLine
     function: Callable[..., Any]
     arithmetic: decimal.Context
+    is_basic: bool
+    records: Mapping[type, Record | str]
+    has_basic_parameters: bool
+    result: ValueType
 
     @property
     def is_for_caller(self) -> bool:
@@ -150,20 +184,64 @@ def methods_of(kind: type[Application], arithmetic: decimal.Context) -> dict[str
     """Return a class's marked methods and hooks by name. Raises InvalidInput ``bad_application`` for a mistake."""
     if kind.__init__ is not object.__init__:
         raise _bad_method(kind, "__init__", "an application has no constructor", "Write its first state in setup")
-    methods = {}
+    version = kind.__module__.partition(".")[0]
+    modules = [module for name, module in list(sys.modules.items()) if name.partition(".")[0] == version]
+    is_metered = "_metered_" in version
+    methods, records = {}, record_types_in(modules) if is_metered else {}
     for name in dir(kind):
         member = inspect.getattr_static(kind, name)
-        marked = getattr(getattr(member, "__func__", member), _KIND_ATTRIBUTE, "")
+        marked = kind_of(member)
         if name in HOOKS and marked:
             raise _bad_method(kind, name, f"the ledger calls it, so it cannot be a @{marked}", "Remove the decorator")
         if marked or name in HOOKS:
-            methods[name] = Method(_describe(kind, name, marked or "hook", member), member, arithmetic)
+            line, types = _describe(kind, name, marked or "hook", member, is_metered=is_metered)
+            has_result = is_metered and marked in ("transaction", "query")
+            result = _result_of(kind, name, member) if has_result else ANY
+            has_basic_parameters = all(is_basic(annotations_of(member)[each]) for each in types)
+            function = _add_conversions(member, types, result)
+            methods[name] = Method(line, function, arithmetic, not is_metered, records, has_basic_parameters, result)
     if not any(each.line.kind == "transaction" for each in methods.values()):
         raise InvalidInput(f"{kind.__name__} has no @transaction", code="bad_application")
     return methods
 
 
-def _describe(kind: type, name: str, marked: str, function: Any) -> MethodLine:
+def _add_conversions(
+    function: Callable[..., Any], types: Mapping[str, ValueType], result: ValueType
+) -> Callable[..., Any]:
+    """Return a function of plain values. Constructors and validators are user code, so they belong to the run."""
+    converted = [(name, wanted) for name, wanted in types.items() if not wanted.is_plain]
+    if not converted and result is ANY:
+        return function
+
+    @functools.wraps(function)
+    def convert_and_call(instance: Application, context: object, /, **arguments: Any) -> Any:
+        for name, wanted in converted:
+            if name in arguments:
+                try:
+                    arguments[name] = wanted.from_plain(arguments[name], is_untrusted=True)
+                except TypeMismatch as mismatch:
+                    raise InvalidArgument(str(mismatch.within(name, wanted))) from None
+        value = function(instance, context, **arguments)
+        try:
+            return value if result is ANY else result.to_plain(value)
+        except TypeMismatch as mismatch:
+            raise mismatch.within("the result", result) from None
+
+    return convert_and_call
+
+
+def _result_of(kind: type, name: str, function: Any) -> ValueType:
+    try:
+        return checked_result_of(function)
+    except TypeError as error:
+        why = f"its result needs a supported type, but {error}"
+        raise _bad_method(kind, name, why, _SUPPORTED_TYPES_HINT) from None
+
+
+def _describe(
+    kind: type, name: str, marked: str, function: Any, *, is_metered: bool
+) -> tuple[MethodLine, dict[str, ValueType]]:
+    """Return a method's description, and the types of its parameters."""
     is_lazy = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     if not inspect.isfunction(function) or is_lazy or inspect.isgeneratorfunction(function):
         raise _bad_method(kind, name, "it must be a plain method, without async or yield")
@@ -171,16 +249,16 @@ def _describe(kind: type, name: str, marked: str, function: Any) -> MethodLine:
         raise _bad_method(kind, name, f"its name has more than {MAX_NAME_BYTES} bytes")
     declared = list(inspect.signature(function).parameters.values())
     try:
-        hints = typing.get_type_hints(function)
+        hints = annotations_of(function, include_extras=is_metered)
     except Exception as error:
         raise _bad_method(kind, name, f"its annotations cannot be read: {error}") from None
-    if len(declared) < 2 or type_text(hints.get(declared[1].name)):
+    if len(declared) < 2 or is_basic(annotations_of(function).get(declared[1].name)):
         raise _bad_method(kind, name, "its first parameters must be self and ctx")
     if name == "migrate" and [each.name for each in declared[2:]] == ["after"]:
-        return MethodLine(name, marked, (MethodParameter("after", "", is_required=True),), "")
+        return MethodLine(name, marked, (MethodParameter("after", "", is_required=True),), ""), {}
     if marked in ("hook", "invariant") and declared[2:]:
         raise _bad_method(kind, name, "it takes only self and ctx" + ", and optionally after" * (name == "migrate"))
-    parameters = []
+    parameters, types = [], {}
     for each in declared[2:]:
         if each.kind not in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY):
             raise _bad_method(kind, name, f"{each.name} must be a named parameter")
@@ -188,15 +266,17 @@ def _describe(kind: type, name: str, marked: str, function: Any) -> MethodLine:
             raise _bad_method(kind, name, f"{each.name} is an option of every call", "Rename the parameter")
         if each.name.startswith("_"):
             raise _bad_method(kind, name, "a leading underscore is reserved for options", f"Rename {each.name}")
-        if not (text := type_text(hints.get(each.name))):
-            hint = "Use int, bool, str, bytes, Account, list[T], dict[str, T] or T | None"
-            raise _bad_method(kind, name, f"{each.name} needs the annotation of a supported type", hint)
+        try:
+            types[each.name] = type_of(hints[each.name])
+        except (KeyError, TypeError) as error:
+            why = f"{each.name} needs the annotation of a supported type" + f", but {error}" * (each.name in hints)
+            raise _bad_method(kind, name, why, _SUPPORTED_TYPES_HINT) from None
         if isinstance(each.default, list | dict):
             hint = "Use None"
             raise _bad_method(kind, name, f"the default of {each.name} would keep changes between calls", hint)
-        parameters.append(MethodParameter(each.name, text, each.default is each.empty))
+        parameters.append(MethodParameter(each.name, types[each.name].text, each.default is each.empty))
     summary = (inspect.getdoc(function) or "").partition("\n")[0]
-    return MethodLine(name, marked, tuple(parameters), summary)
+    return MethodLine(name, marked, tuple(parameters), summary), types
 
 
 def _bad_method(kind: type, name: str, why: str, hint: str = "") -> InvalidInput:

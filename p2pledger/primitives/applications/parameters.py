@@ -1,50 +1,28 @@
-"""The types of a method's parameters, and the check of a call's arguments.
-
-A type is written as its annotation, such as ``list[Account] | None``. Nodes send these texts, so a client checks and
-converts arguments without the application's code.
-"""
+"""Checks a call's arguments and payments, on the client and on the node."""
 
 from __future__ import annotations
 
-import typing
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
-from types import NoneType, UnionType
-from typing import Any, Final
+from typing import Any
 
-from p2pledger.primitives.applications.values import MAX_INTEGER, MIN_INTEGER, Account
+from p2pledger.primitives.applications.annotations import Dialect, parse_type
+from p2pledger.primitives.applications.value_types import Convert, TypeMismatch
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.applications import MethodParameter
 from p2pledger.primitives.text.amounts import number_text, parse_amount, parse_explicit_amount
 
-_SCALARS: Final[Mapping[str, type]] = {"int": int, "bool": bool, "str": str, "bytes": bytes, "Account": Account}
-_OPTIONAL: Final = " | None"
-_LIST: Final = "list["
-_DICT: Final = "dict[str, "
-
 
 class BadArguments(ValueError):
     """A call's arguments do not fit its method. The message is short enough for a receipt."""
 
 
-def type_text(annotation: object) -> str | None:
-    """Return the text of an annotation, or None if no parameter can have it."""
-    origin, inner = typing.get_origin(annotation), typing.get_args(annotation)
-    if origin is list and len(inner) == 1:
-        return (item := type_text(inner[0])) and f"{_LIST}{item}]"
-    if origin is dict and len(inner) == 2 and inner[0] is str:
-        return (item := type_text(inner[1])) and f"{_DICT}{item}]"
-    if origin in (UnionType, typing.Union) and len(inner) == 2 and NoneType in inner:
-        return (item := type_text(inner[inner[0] is NoneType])) and item + _OPTIONAL
-    return next((text for text, kind in _SCALARS.items() if kind is annotation), None)
-
-
 def check_arguments(
-    parameters: Sequence[MethodParameter], arguments: object, convert: Callable[[str, Any], object] | None = None
+    parameters: Sequence[MethodParameter], arguments: object, convert: Convert = None, dialect: Dialect = Dialect.FULL
 ) -> dict[str, Any]:
-    """Return a call's arguments if they fit these parameters, or raise BadArguments.
+    """Return the plain form of a call's arguments if they fit these parameters, or raise BadArguments.
 
     ``convert`` gets each scalar of another type with the text of the wanted type, and may return a replacement.
     """
@@ -53,7 +31,11 @@ def check_arguments(
     checked = {}
     for each in parameters:
         if each.name in arguments:
-            checked[each.name] = _check_value(each, each.type, arguments[each.name], convert)
+            wanted = parse_type(each.type, dialect)
+            try:
+                checked[each.name] = wanted.to_plain(arguments[each.name], convert)
+            except TypeMismatch as mismatch:
+                raise BadArguments(str(mismatch.within(each.name, wanted))) from None
         elif each.is_required:
             raise BadArguments(f"{each.name} is missing")
     if len(checked) < len(arguments):
@@ -81,21 +63,3 @@ def parse_payments(pay: object, decimals: Mapping[bytes, int]) -> dict[str, int]
         if units := parse(number_text(amount), places, asset):
             payments[asset] = units
     return payments
-
-
-def _check_value(
-    parameter: MethodParameter, text: str, value: Any, convert: Callable[[str, Any], object] | None
-) -> Any:
-    if scalar := _SCALARS.get(text):
-        if type(value) is not scalar and convert is not None:
-            value = convert(text, value)
-        if type(value) is scalar and (not isinstance(value, int) or MIN_INTEGER <= value <= MAX_INTEGER):
-            return value
-    elif text.endswith(_OPTIONAL):
-        return None if value is None else _check_value(parameter, text.removesuffix(_OPTIONAL), value, convert)
-    elif text.startswith(_LIST):
-        if isinstance(value, list | tuple):
-            return [_check_value(parameter, text[len(_LIST) : -1], each, convert) for each in value]
-    elif isinstance(value, dict) and all(type(name) is str for name in value):
-        return {name: _check_value(parameter, text[len(_DICT) : -1], value[name], convert) for name in sorted(value)}
-    raise BadArguments(f"{parameter.name} must be {parameter.type}")

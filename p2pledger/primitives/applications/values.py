@@ -1,100 +1,151 @@
-"""The encodings of an application's values and keys.
+"""The encoding of an application's values: MessagePack with sorted maps, in which equal values have equal bytes.
 
-A value is MessagePack with sorted maps, and an account is extension type 1. So equal values have equal bytes.
+    extension  value                         bytes
+    1          Account                       its 32 bytes
+    2          an integer beyond 64 bits     two's complement, in as few bytes as its magnitude and a sign need
+    3          Decimal                       its text, without an exponent or trailing zeros
+    4          date                          its ordinal, in 4 bytes
+    5          datetime                      the microseconds since the year 1 in UTC, in 8 bytes
 
-A key is a sequence of parts, each with a tag. The bytes of keys sort as their tuples do, and the bytes of a shorter
-tuple are a prefix of those that extend it. No tag is zero, so the zeros that pad a key end it.
+A record is the map of its fields, and a member of an enumeration is its value. So the bytes can be read without the
+application's classes, and what they decode to is called a *plain* value.
 
-    01  bytes     its bytes, then 00. Inside it, 00 is written 01 01, and 01 is written 01 02
-    02  str       the same, of its UTF-8
-    03  int       the number plus 2^63, in 8 bytes
-    04  Account   its 32 bytes
+A version that is not metered has only the *basic* values of rules version 9, with the first extension and no subclass.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final, Self, TypeAlias
+from collections.abc import Callable
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final
 
 import msgpack
 
+from p2pledger.primitives.applications.metering.meter import Meter
+from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.read_only import ReadOnlyDict, ReadOnlyList
-from p2pledger.primitives.names import account_of_key, genesis_account_id
+from p2pledger.primitives.applications.records import fields_of_record
+from p2pledger.primitives.applications.scalars import (
+    MAX_INTEGER,
+    MIN_INTEGER,
+    base_scalar,
+    checked_integer,
+    decimal_text,
+    in_utc,
+    is_text_of,
+)
+from p2pledger.primitives.applications.scalars import Account as Account
 
-MAX_KEY_BYTES: Final = 80
 MAX_DEPTH: Final = 16
-MIN_INTEGER: Final = -(2**63)
-MAX_INTEGER: Final = 2**63 - 1
+CONVERSION_STEPS: Final = 10
+"""The steps for converting a record, or a scalar that MessagePack lacks."""
 _MAX_UNCHECKED_BYTES: Final = 128
 """The headers in so few bytes can allocate at most 44 KB."""
-_ACCOUNT_EXTENSION: Final = 1
-_TEXT, _INTEGER, _ACCOUNT = 2, 3, 4
+_ACCOUNT, _LARGE_INTEGER, _DECIMAL, _DATE, _DATETIME = range(1, 6)
+_YEAR_ONE: Final = datetime(1, 1, 1, tzinfo=UTC)
+_MICROSECOND: Final = timedelta(microseconds=1)
 
 
-class Account(bytes):
-    """The 32-byte identifier of an account. ``str`` gives its hexadecimal digits."""
+def encode_value(value: object, meter: Meter | None = None) -> bytes:
+    """Return a value's bytes. Raises TypeError or ValueError for one that an application cannot keep.
 
-    __slots__ = ()
-
-    def __new__(cls, identifier: bytes) -> Self:
-        given: object = identifier
-        if not isinstance(given, bytes) or len(given) != 32:
-            raise ValueError("an account has 32 bytes; for a name, use Account.of_member")
-        return super().__new__(cls, identifier)
-
-    @classmethod
-    def of_member(cls, name: str) -> Self:
-        """Return the account of the member that was founded or admitted under this name. It may not exist."""
-        return cls(genesis_account_id(name))
-
-    @classmethod
-    def of_key(cls, public_key: bytes) -> Self:
-        """Return the account of a caller that signs with a key of its own, where anyone may call."""
-        return cls(account_of_key(public_key))
-
-    def __str__(self) -> str:
-        return self.hex()
-
-    def __repr__(self) -> str:
-        return f"<Account {self.hex()[:16]}>"
-
-
-KeyPart: TypeAlias = str | bytes | int
-Key: TypeAlias = KeyPart | tuple[KeyPart, ...]
-
-
-def encode_value(value: object) -> bytes:
-    """Return a value's bytes. Raises TypeError or ValueError for one that an application cannot keep."""
-    packed: bytes = msgpack.Packer(buf_size=256).pack(_to_packable(value, MAX_DEPTH))
+    ``meter`` pays for the conversions, and for the contents of records, which ``reading_steps`` does not see.
+    """
+    packed: bytes = msgpack.Packer(buf_size=256).pack(_to_packable(value, MAX_DEPTH, _convert, meter))
     return packed
 
 
-def _to_packable(value: Any, depth: int) -> object:
+def encode_basic_value(value: object) -> bytes:
+    """Like ``encode_value``, for a version that is not metered."""
+    packed: bytes = msgpack.Packer(buf_size=256).pack(_to_packable(value, MAX_DEPTH, _refuse, None))
+    return packed
+
+
+def _to_packable(value: Any, depth: int, convert: Callable[[Any, int, Any], object], meter: Meter | None) -> object:
+    """Prepare a basic value for MessagePack. ``convert`` gets every other."""
     kind = type(value)
     if kind is str or kind is bytes or kind is bool or value is None:
         return value
     if kind is int:
-        return _checked_integer(value)
+        return value if MIN_INTEGER <= value <= MAX_INTEGER else convert(value, depth, meter)
     if kind is Account:
-        return tuple.__new__(msgpack.ExtType, (_ACCOUNT_EXTENSION, bytes(value)))  # Its own checks are slow.
-    if not depth:
-        raise ValueError(f"a value is nested more than {MAX_DEPTH} deep")
-    if kind is dict or kind is ReadOnlyDict:
+        return tuple.__new__(msgpack.ExtType, (_ACCOUNT, bytes(value)))  # Its own checks are slow.
+    if depth and (kind is dict or kind is ReadOnlyDict):
         for name in value:
             if type(name) is not str:
-                raise TypeError(f"the keys of a dict must be str, not {type(name).__name__}")
-        return {name: _to_packable(value[name], depth - 1) for name in sorted(value)}
-    if kind is list or kind is tuple or kind is ReadOnlyList:
-        return [_to_packable(each, depth - 1) for each in value]
-    raise TypeError(f"a value must be an int, bool, str, bytes, Account, list, dict or None, not {kind.__name__}")
+                return convert(value, depth, meter)
+        return {name: _to_packable(value[name], depth - 1, convert, meter) for name in sorted(value)}
+    if depth and (kind is list or kind is tuple or kind is ReadOnlyList):
+        return [_to_packable(each, depth - 1, convert, meter) for each in value]
+    return convert(value, depth, meter)
 
 
-def _checked_integer(number: int) -> int:
-    if not MIN_INTEGER <= number <= MAX_INTEGER:
+def _refuse(value: Any, depth: int, meter: None) -> object:
+    if type(value) is int:
         raise ValueError("an integer must fit in 64 bits with a sign")
-    return number
+    _require_depth(depth)
+    if type(value) in (dict, ReadOnlyDict):
+        raise _key_error(next(name for name in value if type(name) is not str))
+    what = "a value must be an int, bool, str, bytes, Account, list, dict or None"
+    raise TypeError(f"{what}, not {type(value).__name__}")
 
 
-def decode_value(data: bytes) -> Any:
+def _convert(value: Any, depth: int, meter: Meter | None) -> object:
+    if meter is not None:
+        meter.spend(CONVERSION_STEPS)
+    if extension := _extension_of(value):
+        return tuple.__new__(msgpack.ExtType, extension)
+    if (fields := fields_of_record(value)) is not None:
+        if meter is not None:
+            meter.spend(reading_steps(fields, meter.left))
+        value = fields
+    if isinstance(value, dict):
+        _require_depth(depth)
+        items = {base_scalar(name): each for name, each in value.items()}
+        for name in items:
+            if type(name) is not str:
+                raise _key_error(name)
+        if len(items) < len(value):
+            raise ValueError("two keys of a dict have the same text")
+        return _to_packable(items, depth, _convert, meter)
+    if isinstance(value, list | tuple):
+        _require_depth(depth)
+        return _to_packable(list(value), depth, _convert, meter)
+    if type(base := base_scalar(value)) in (str, bytes, bool, int, Account, Decimal):
+        return _to_packable(base, depth, _convert, meter)
+    raise TypeError(f"a value cannot be a {type(value).__name__}")
+
+
+def _extension_of(value: Any) -> tuple[int, bytes] | None:
+    if type(value) is int:
+        return _LARGE_INTEGER, checked_integer(value).to_bytes(value.bit_length() // 8 + 1, signed=True)
+    if type(value) is Decimal:
+        return _DECIMAL, decimal_text(value).encode()
+    if isinstance(value, datetime):
+        return _DATETIME, microseconds_of(value).to_bytes(8)
+    return (_DATE, value.toordinal().to_bytes(4)) if isinstance(value, date) else None
+
+
+def microseconds_of(time: datetime) -> int:
+    """Return the microseconds since the year 1 in UTC. Raises ValueError."""
+    return (in_utc(time) - _YEAR_ONE) // _MICROSECOND
+
+
+def datetime_of(microseconds: int) -> datetime:
+    return _YEAR_ONE + microseconds * _MICROSECOND
+
+
+def _require_depth(depth: int) -> None:
+    if not depth:
+        raise ValueError(f"a value is nested more than {MAX_DEPTH} deep")
+
+
+def _key_error(name: object) -> TypeError:
+    return TypeError(f"the keys of a dict must be str, not {type(name).__name__}")
+
+
+def decode_value(data: bytes, *, is_basic: bool = False) -> Any:
     """Return the value of some bytes, or raise ValueError. Check the types of a value that a client has encoded."""
     try:
         if len(data) > _MAX_UNCHECKED_BYTES:
@@ -102,7 +153,7 @@ def decode_value(data: bytes) -> Any:
             unpacker = msgpack.Unpacker(max_buffer_size=len(data))
             unpacker.feed(data)
             unpacker.skip()
-        return msgpack.unpackb(data, ext_hook=_decode_extension)
+        return msgpack.unpackb(data, ext_hook=_decode_account if is_basic else _decode_extension)
     except (ValueError, TypeError, OverflowError, msgpack.UnpackException):
         pass
     raise ValueError("the bytes are not a value")
@@ -113,47 +164,21 @@ def decode_stored(data: bytes) -> Any:
     return msgpack.unpackb(data, ext_hook=_decode_extension, object_hook=ReadOnlyDict, list_hook=ReadOnlyList)
 
 
-def _decode_extension(code: int, data: bytes) -> Account:
-    if code != _ACCOUNT_EXTENSION or len(data) != 32:
+def _decode_account(code: int, data: bytes) -> Account:
+    if code != _ACCOUNT or len(data) != 32:
         raise ValueError("unknown extension")
     return bytes.__new__(Account, data)
 
 
-def encode_key(key: Key) -> bytes:
-    """Return the bytes of a key or a prefix, without padding. Raises TypeError or ValueError."""
-    data = b""
-    part: Any
-    for part in key if type(key) is tuple else (key,):
-        kind = type(part)
-        if kind is str:
-            data += b"\2" + part.encode().replace(b"\1", b"\1\2").replace(b"\0", b"\1\1") + b"\0"
-        elif kind is Account:
-            data += b"\4" + part
-        elif kind is int:
-            data += b"\3" + (_checked_integer(part) - MIN_INTEGER).to_bytes(8)
-        elif kind is bytes:
-            data += b"\1" + part.replace(b"\1", b"\1\2").replace(b"\0", b"\1\1") + b"\0"
-        else:
-            raise TypeError(f"a part of a key must be a str, bytes, int or Account, not {kind.__name__}")
-    if len(data) > MAX_KEY_BYTES:
-        raise ValueError(f"a key has {len(data)} bytes, and the limit is {MAX_KEY_BYTES}")
-    return data
-
-
-def decode_key(data: bytes) -> tuple[Any, ...]:
-    """Return the parts of a key that ``encode_key`` has written. It may be padded with zeros."""
-    parts: list[KeyPart] = []
-    at = 0
-    while at < len(data) and (tag := data[at]):
-        if tag == _INTEGER:
-            parts.append(int.from_bytes(data[at + 1 : at + 9]) + MIN_INTEGER)
-            at += 9
-        elif tag == _ACCOUNT:
-            parts.append(Account(data[at + 1 : at + 33]))
-            at += 33
-        else:
-            end = data.index(0, at)
-            plain = data[at + 1 : end].replace(b"\1\1", b"\0").replace(b"\1\2", b"\1")
-            parts.append(plain.decode() if tag == _TEXT else plain)
-            at = end + 1
-    return tuple(parts)
+def _decode_extension(code: int, data: bytes) -> object:
+    if code == _ACCOUNT and len(data) == 32:
+        return bytes.__new__(Account, data)
+    if code == _LARGE_INTEGER:
+        return checked_integer(int.from_bytes(data, signed=True))
+    if code == _DECIMAL and is_text_of("Decimal", text := data.decode()):
+        return Decimal(text)
+    if code == _DATE and len(data) == 4:
+        return date.fromordinal(int.from_bytes(data))
+    if code == _DATETIME and len(data) == 8:
+        return datetime_of(int.from_bytes(data))
+    raise ValueError("unknown extension")

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Generic, TypeVar, cast
 
 from p2pledger.client.api.outcomes import Outcome, Refused
+from p2pledger.primitives.applications.annotations import record_type_of
+from p2pledger.primitives.applications.calls import Call, ValueT
 from p2pledger.primitives.applications.parameters import check_arguments, parse_payments
+from p2pledger.primitives.applications.scalars import scalar_from_text
+from p2pledger.primitives.applications.value_types import TypeMismatch
 from p2pledger.primitives.applications.values import Account, decode_value, encode_value
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.deferred import dataclass
@@ -14,6 +18,8 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.applications import EventPage, MethodLine, QueryValue, WaitingCallPage
+
+_RecordT = TypeVar("_RecordT")
 
 
 class Rejected(Refused):
@@ -31,18 +37,18 @@ class Rejected(Refused):
 
 
 @dataclass(frozen=True, slots=True)
-class CallResult:
+class CallResult(Generic[ValueT]):
     """A successful call: the ``value`` that its method returned, and the ``outcome`` of its transaction."""
 
-    value: Any
+    value: ValueT
     outcome: Outcome
 
 
 @dataclass(frozen=True, slots=True)
-class QueryResult:
+class QueryResult(Generic[ValueT]):
     """The ``value`` of a query after the block of ``height``. ``time_ms`` is that block's time, which the query saw."""
 
-    value: Any
+    value: ValueT
     height: int
     time_ms: int
 
@@ -60,6 +66,19 @@ class ApplicationEvent:
     height: int
     time_ms: int
     transaction: bytes
+
+    def decode(self, kind: type[_RecordT]) -> _RecordT:
+        """Return the record that the application has emitted. Raises InvalidInput ``bad_event`` for another class."""
+        what = f"event {self.number}, {self.name!r}, is no {kind.__name__}"
+        if self.name != kind.__name__:
+            raise InvalidInput(what, code="bad_event")
+        wanted = record_type_of(cast("type", kind))
+        try:
+            record: _RecordT = wanted.from_plain(self.fields)
+        except ValueError as error:
+            why = str(error.within(self.name, wanted) if isinstance(error, TypeMismatch) else error)
+            raise InvalidInput(what, why=why, code="bad_event") from None
+        return record
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +106,12 @@ def refusal_of(outcome: Outcome) -> Refused:
     return refusal
 
 
-def result_of_query(answer: QueryValue) -> QueryResult:
+def result_of_query(answer: QueryValue, call: Call | None = None) -> QueryResult:
     """Return a query's result, or raise its refusal."""
     if answer.code:
         raise refusal_of(Outcome(b"", 0, 0, answer.code, WHOLE_TRANSACTION, answer.rule))
-    return QueryResult(decode_result(answer.value), answer.height, answer.time_ms)
+    value = decode_result(answer.value)
+    return QueryResult(value if call is None else call.decode(value), answer.height, answer.time_ms)
 
 
 def decode_result(data: bytes) -> Any:
@@ -141,7 +161,7 @@ def encode_arguments(line: MethodLine, arguments: Mapping[str, object], account_
         value = convert_argument(value)
         if wanted == "Account" and isinstance(value, str | bytes):
             return Account(account_named(value) if isinstance(value, str) else value)
-        return bytes(value) if wanted == "bytes" and isinstance(value, bytes) else value
+        return scalar_from_text(wanted, value) if wanted in ("Decimal", "date", "datetime") else value
 
     try:
         checked = check_arguments(line.parameters, dict(arguments), convert)

@@ -28,11 +28,13 @@ from p2pledger.client.api.code.application_results import (
     wake_ups_of,
 )
 from p2pledger.client.api.code.application_upgrades import wait_for_migration
+from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
+from p2pledger.primitives.applications.calls import Call, ValueT
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -85,10 +87,28 @@ class ApplicationCalls(LedgerBase):
         self._known_methods = times_restored, info.methods
         return info
 
+    def app(
+        self,
+        kind: type[ApplicationT],
+        /,
+        *,
+        by: str | Keypair = "",
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        once: str = NO_KEY,
+        timeout_s: float = 60.0,
+    ) -> ApplicationT:
+        """Return a proxy with the transactions and queries of the application's class, which take no ``ctx``.
+
+        ``await ledger.app(Tickets, by="alice").hold("A1")`` returns the method's value. The options are those of
+        ``call``, for each transaction that is called through this proxy. It raises as ``call`` does.
+        """
+        proxy: ApplicationT = create_proxy(kind, self, is_async=True, by=by, pay=pay, once=once, timeout_s=timeout_s)
+        return proxy
+
     @checks_arguments
     async def call(
         self,
-        method: str,
+        method: str | Call[ValueT],
         /,
         *,
         by: str | Keypair,
@@ -96,9 +116,10 @@ class ApplicationCalls(LedgerBase):
         once: str = NO_KEY,
         timeout_s: float = 60.0,
         **arguments: object,
-    ) -> CallResult:
+    ) -> CallResult[ValueT]:
         """Call a ``@transaction`` of the application, and return its result when it is final.
 
+        ``method`` is a name, or a prepared call such as ``Tickets.buy.prepare("A1")``, whose result has its type.
         ``by`` names the signer. Where anyone may call, it can be a key. ``pay`` gives amounts by asset, such as
         ``{"EUR@BANK": "6.50"}``; an integer is refused for an asset with decimals.
         With the idempotency key ``once``, a repeat returns the first result,
@@ -111,12 +132,12 @@ class ApplicationCalls(LedgerBase):
         """
         if not isinstance(by, str | Keypair):
             raise InvalidInput(f"by must be a name or a Keypair, not {type(by).__name__}", code="usage")
-        until_s = trio.current_time() + timeout_s
+        call, until_s = complete_call(method, arguments, by, pay), trio.current_time() + timeout_s
         fields: dict[str, FieldInput] = {
             "by": by if isinstance(by, str) else account_of_key(by.public_key).hex(),
-            "method": method,
-            "arguments": await self._encode_arguments("transaction", method, arguments),
-            "payments": await self._payments(pay) or None,
+            "method": call.method,
+            "arguments": await self._encode_arguments("transaction", call.method, call.arguments),
+            "payments": await self._payments(call.pay) or None,
         }
         if isinstance(by, str):
             outcome = await self._execute([("call_application", fields)], once, timeout_s)
@@ -129,17 +150,18 @@ class ApplicationCalls(LedgerBase):
                 return await self.call(method, by=by, pay=pay, once=once, timeout_s=left_s, **arguments)
             raise refusal_of(outcome)
         fetch = partial(fetch_call_value, self.client, outcome, is_keyed=bool(once))
-        return CallResult(await self._read_with_retry(fetch, timeout_s), outcome)
+        return CallResult(call.decode(await self._read_with_retry(fetch, timeout_s)), outcome)
 
     @checks_arguments
-    async def query(self, method: str, /, **arguments: object) -> QueryResult:
+    async def query(self, method: str | Call[ValueT], /, **arguments: object) -> QueryResult[ValueT]:
         """Return the result of a ``@query`` of the application. It raises as ``call`` does."""
-        data = await self._encode_arguments("query", method, arguments)
-        answer = (await self._read_with_retry(partial(self.client.application_query, method, data))).statement
+        call = complete_call(method, arguments)
+        data = await self._encode_arguments("query", call.method, call.arguments)
+        answer = (await self._read_with_retry(partial(self.client.application_query, call.method, data))).statement
         self._forget_methods_after(answer.code)
         if await self._outwait_migration(answer.code, trio.current_time() + _MIGRATION_TIMEOUT_S) > 0:
             return await self.query(method, **arguments)
-        return result_of_query(answer)
+        return result_of_query(answer, call)
 
     @checks_arguments
     async def application_events(self, *, after: int = 0, wait_s: float = 0.0) -> list[ApplicationEvent]:
@@ -189,7 +211,8 @@ class ApplicationCalls(LedgerBase):
 
     async def _encode_for(self, line: MethodLine, arguments: Mapping[str, object]) -> bytes:
         accounts: dict[str, bytes] = {}
-        data = encode_arguments(line, arguments, lambda name: accounts.setdefault(name, bytes(32)))
+        # The first pass collects the names. Its placeholders differ, since a set has no item twice.
+        data = encode_arguments(line, arguments, lambda name: accounts.setdefault(name, len(accounts).to_bytes(32)))
         for name in accounts:
             accounts[name] = await self._resolve_party(name)
         return encode_arguments(line, arguments, accounts.__getitem__) if accounts else data

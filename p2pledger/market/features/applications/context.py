@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from typing import Any, Final, NoReturn, cast
+from typing import Any, Final, NoReturn, TypeAlias, cast
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
@@ -19,28 +19,30 @@ from p2pledger.market.features.applications.rows import (
     ApplicationEvent,
     ApplicationPayment,
     LastEvent,
-    StoreRow,
+)
+from p2pledger.market.features.applications.stored import (
+    HEAD_BYTES,
+    count_child_rows,
+    read_value,
+    scan_store,
+    write_value,
 )
 from p2pledger.market.features.applications.wake_ups import add_wake_up, remove_wake_up
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.applications.annotations import Dialect
+from p2pledger.primitives.applications.calls import Call
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
 from p2pledger.primitives.applications.isolation import ledger_entry
-from p2pledger.primitives.applications.metering.meter import Meter, active_meter
+from p2pledger.primitives.applications.keys import Key, KeyPart, decode_key, encode_key
+from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.parameters import check_arguments
-from p2pledger.primitives.applications.values import (
-    MAX_INTEGER,
-    Account,
-    Key,
-    KeyPart,
-    decode_key,
-    decode_stored,
-    encode_key,
-    encode_value,
-)
+from p2pledger.primitives.applications.scalars import MAX_INTEGER, Account, base_scalar
+from p2pledger.primitives.applications.value_types import TypeMismatch
+from p2pledger.primitives.applications.values import decode_stored, encode_basic_value, encode_value
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import (
@@ -59,6 +61,7 @@ _LAST_EVENT_KEY: Final = LastEvent.key()
 _MAX_FLAT_ITEMS: Final = 16
 _PLAIN_TYPES: Final = frozenset({Account, bool, bytes, int, str, type(None)})
 _MISSING: Final[Any] = object()
+_Entries: TypeAlias = Iterator[tuple[bytes, bytes]]
 _asset_id: Final = lru_cache(maxsize=256)(asset_id)
 
 
@@ -72,18 +75,27 @@ def _steps_of_row(size_bytes: int) -> int:
     return ROW_STEPS * (1 + size_bytes // 1_024)
 
 
+def _steps_of_entry(key: bytes, value: bytes) -> int:
+    """Return the steps for writing or scanning a value. A long key has further rows."""
+    steps = _steps_of_row(len(value))
+    return steps if len(key) <= HEAD_BYTES else steps + 2 * ROW_STEPS * count_child_rows(key)
+
+
 class Store:
-    """The application's state: values under ordered keys. A key is a str, bytes, int or Account, or a tuple of them.
+    """The application's state: values under ordered keys. A key is a scalar, or a tuple of scalars.
 
     Its dicts and lists are read-only. A key or a value that the store cannot keep raises TypeError or ValueError.
     """
 
-    __slots__ = ("_books", "_may_write", "_meter", "_writes")
+    __slots__ = ("_books", "_is_basic", "_long_keys", "_may_write", "_meter", "_writes")
 
     _books: Books
     _writes: list[int]
     _meter: Meter
     _may_write: bool
+    _is_basic: bool
+    _long_keys: dict[bytes, int]
+    """The long keys that this run has added, with their order. The trie would show them to an earlier scan."""
 
     def __init__(self) -> None:
         raise TypeError("only the ledger creates a Store; test an application in a Sandbox")
@@ -91,8 +103,8 @@ class Store:
     @ledger_entry
     def get(self, key: Key, default: Any = None) -> Any:
         """Return the value under a key, or ``default`` if there is none."""
-        row = self._read(key)
-        return default if row is None else decode_stored(row.value)
+        data = self._read(key)
+        return decode_stored(data) if data else default
 
     def __getitem__(self, key: Key) -> Any:
         if (value := self.get(key, _MISSING)) is _MISSING:
@@ -101,18 +113,18 @@ class Store:
 
     @ledger_entry
     def __contains__(self, key: Key) -> bool:
-        return self._read(key) is not None
+        return bool(self._read(key))
 
     @ledger_entry
     def __setitem__(self, key: Key, value: Any) -> None:
         if value is None:
             raise ValueError("None cannot be stored; delete the key instead")
-        self._write(key, StoreRow(data := encode_within(value, MAX_VALUE_BYTES, "a value")), len(data))
+        self._write(key, encode_within(value, MAX_VALUE_BYTES, "a value", None if self._is_basic else self._meter))
 
     @ledger_entry
     def __delitem__(self, key: Key) -> None:
         """Delete a key. It need not exist."""
-        self._write(key, None, 0)
+        self._write(key, b"")
 
     def __iter__(self) -> Iterator[Any]:
         raise TypeError("a store is not iterable; use scan")
@@ -127,58 +139,66 @@ class Store:
         """
         if limit is not None and (type(limit) is not int or limit < 0):
             raise ValueError("limit must be None, or an integer from 0")
-        start = None if after is None else _row_key(after)
-        return self._scan(self._books.rows(StoreRow, StoreRow.prefix(encode_key(prefix)), start), limit)
+        start = None if after is None else self._encode_key(after)
+        encoded_prefix = encode_key(prefix, is_basic=self._is_basic)
+        return self._scan(scan_store(self._books, encoded_prefix, start), limit)
 
-    def _scan(self, rows: Iterator[tuple[bytes, StoreRow]], limit: int | None) -> Iterator[tuple[tuple[Any, ...], Any]]:
+    def _scan(self, entries: _Entries, limit: int | None) -> Iterator[tuple[tuple[Any, ...], Any]]:
         self._meter.spend(ROW_STEPS)
-        count = 0
-        while count != limit and (item := self._next_item(rows)):
+        count, long_keys = 0, len(self._long_keys)
+        while count != limit and (item := self._next_item(entries, long_keys)):
             count += 1
             yield item
 
     @ledger_entry
-    def _next_item(self, rows: Iterator[tuple[bytes, StoreRow]]) -> tuple[tuple[Any, ...], Any] | None:
+    def _next_item(self, entries: _Entries, long_keys: int) -> tuple[tuple[Any, ...], Any] | None:
+        while True:
+            try:
+                key, data = next(entries, (b"", b""))
+            except Exception as error:
+                _note(self._meter, error)
+                raise
+            if not data:
+                return None
+            self._meter.spend(_steps_of_entry(key, data))
+            if self._long_keys.get(key, -1) < long_keys:
+                return decode_key(key), decode_stored(data)
+
+    def _read(self, key: Key) -> bytes:
+        encoded = self._encode_key(key)
         try:
-            key, row = next(rows, (b"", None))
+            data = read_value(self._books, encoded)
         except Exception as error:
             _note(self._meter, error)
             raise
-        if row is None:
-            return None
-        self._meter.spend(_steps_of_row(len(row.value)))
-        return decode_key(key[1:]), decode_stored(row.value)
+        self._meter.spend(_steps_of_row(len(data)))
+        return data
 
-    def _read(self, key: Key) -> StoreRow | None:
-        row_key = _row_key(key)
-        try:
-            row = self._books.row(StoreRow, row_key)
-        except Exception as error:
-            _note(self._meter, error)
-            raise
-        self._meter.spend(ROW_STEPS if row is None else _steps_of_row(len(row.value)))
-        return row
-
-    def _write(self, key: Key, row: StoreRow | None, size_bytes: int) -> None:
+    def _write(self, key: Key, data: bytes) -> None:
         if not self._may_write:
             raise TypeError("a query or an invariant cannot change the store")
-        row_key = _row_key(key)
-        self._meter.spend(_steps_of_row(size_bytes))
-        self._writes.append(size_bytes)
-        self._books.put(StoreRow, row_key, row)
+        encoded = self._encode_key(key)
+        self._meter.spend(_steps_of_entry(encoded, data))
+        self._writes.append(len(data))
+        try:
+            if data and len(encoded) >= HEAD_BYTES and not self._is_basic and not read_value(self._books, encoded):
+                self._long_keys.setdefault(encoded, len(self._long_keys))
+            write_value(self._books, encoded, data)
+        except Exception as error:
+            _note(self._meter, error)
+            raise
+
+    def _encode_key(self, key: Key) -> bytes:
+        if not (data := encode_key(key, is_basic=self._is_basic)):
+            raise ValueError("a key needs at least one part")
+        return data
 
 
-def _row_key(key: Key) -> bytes:
-    if not (data := encode_key(key)):
-        raise ValueError("a key needs at least one part")
-    return StoreRow.key(data)
-
-
-def encode_within(value: object, limit_bytes: int, what: str) -> bytes:
-    """Encode a value, or raise ValueError if it is too large."""
-    if (meter := active_meter()) and not _is_flat(value):  # The price of a row covers a few plain items.
+def encode_within(value: object, limit_bytes: int, what: str, meter: Meter | None) -> bytes:
+    """Encode a value, or raise ValueError if it is too large. A version that is not metered gives no ``meter``."""
+    if meter is not None and not _is_flat(value):  # The price of a row covers a few plain items.
         meter.spend(reading_steps(value, meter.left))
-    if len(data := encode_value(value)) > limit_bytes:
+    if len(data := encode_basic_value(value) if meter is None else encode_value(value, meter)) > limit_bytes:
         raise ValueError(f"{what} has {len(data):,} bytes, and the limit is {limit_bytes:,}")
     return data
 
@@ -302,12 +322,18 @@ class Context:
             raise Reject("payout_refused", error.reason.title) from None
 
     @ledger_entry
-    def emit(self, name: str, /, **fields: object) -> None:
-        """Add an event, which clients read with ``application_events``."""
+    def emit(self, event: object, /, **fields: object) -> None:
+        """Add an event, which clients read with ``application_events``.
+
+        Give a name and fields, or a record. The name of a record's class is that of the event.
+        """
         self._require_writing("emit")
+        name = event
+        if type(event) is not str and not self._method.is_basic:
+            name, fields = (base_scalar(event), fields) if isinstance(event, str) else self._split_event(event, fields)
         if type(name) is not str or not 0 < len(name.encode()) <= MAX_NAME_BYTES:
             raise ValueError(f"the name of an event must be a str of 1 to {MAX_NAME_BYTES} bytes")
-        data = encode_within(fields, MAX_RESULT_BYTES, "an event")
+        data = encode_within(fields, MAX_RESULT_BYTES, "an event", None if self._method.is_basic else self._meter)
         self._meter.spend(ROW_STEPS)
         try:
             add_event(self._books, self._block, name, data)
@@ -315,10 +341,20 @@ class Context:
             _note(self._meter, error)
             raise
 
+    def _split_event(self, event: object, fields: Mapping[str, object]) -> tuple[str, dict[str, object]]:
+        wanted = self._method.records.get(type(event), "it must be a record of a class at the top level of a module")
+        if fields or isinstance(wanted, str):
+            raise TypeError(f"a {type(event).__name__} is no event: {'it takes no other fields' if fields else wanted}")
+        try:
+            return wanted.name, wanted.to_plain(event)
+        except TypeMismatch as mismatch:
+            raise mismatch.within(wanted.name, wanted) from None
+
     @ledger_entry
-    def wake_at(self, time_ms: int, method: str, /, **arguments: object) -> int:
+    def wake_at(self, time_ms: int, method: str | Call[object], /, **arguments: object) -> int:
         """Run a ``@scheduled`` method at the start of the first later block whose time is at least ``time_ms``.
 
+        ``method`` is a name, or a prepared call such as ``self.release.prepare(seat)``.
         Return the wake-up's number, for ``cancel_wake_up``. Wake-ups run by time, and then by number.
         Raises Reject ``too_many_wake_ups`` if a million are waiting.
         Under rules version 9 it returns None, equal wake-ups run once, and those of one time have no order.
@@ -326,13 +362,19 @@ class Context:
         self._require_writing("wake_at")
         if type(time_ms) is not int or not 0 <= time_ms <= MAX_INTEGER:
             raise ValueError("the time of a wake-up must be an integer, in Unix milliseconds")
-        if (found := self._methods.get(method)) is None or found.line.kind != "scheduled":
+        if isinstance(method, Call) and not self._method.is_basic:
+            if arguments or method.by or method.pay:
+                raise TypeError("the prepared call of a wake-up takes no further arguments, signer or payment")
+            arguments, method = method.arguments, method.method
+        if (found := self._methods.get(cast("str", method))) is None or found.line.kind != "scheduled":
             raise ValueError(f"{method!r} is not the name of a @scheduled method")
-        data = encode_within(check_arguments(found.line.parameters, arguments), MAX_VALUE_BYTES, "a wake-up")
+        dialect, meter = (Dialect.BASIC, None) if found.is_basic else (Dialect.FULL, self._meter)
+        checked = check_arguments(found.line.parameters, arguments, dialect=dialect)
+        data = encode_within(checked, MAX_VALUE_BYTES, "a wake-up", meter)
         self._meter.spend(_steps_of_row(len(data)))
         self._block.application_writes.append(len(data))
         try:
-            return cast("int", add_wake_up(self._books, self._block, time_ms, method, data) or None)
+            return cast("int", add_wake_up(self._books, self._block, time_ms, found.line.name, data) or None)
         except Exception as error:
             _note(self._meter, error)
             raise
@@ -387,7 +429,7 @@ def create_context(
     context._block, context._methods, context._method, context._sender = block, methods, method, sender
     context._payments = payments or {}
     context._unaccepted = dict(context._payments)
-    store._writes = block.application_writes
+    store._writes, store._is_basic, store._long_keys = block.application_writes, method.is_basic, {}
     context.store = store
     return context
 

@@ -17,7 +17,9 @@ from p2pledger.market.features.applications.rows import (
     ScheduledCall,
     StoreRow,
 )
-from p2pledger.primitives.applications.values import decode_key, decode_value
+from p2pledger.market.features.applications.stored import entry_of
+from p2pledger.primitives.applications.keys import decode_key, is_whole_key
+from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.chain.transactions import decode_scanned
 from p2pledger.primitives.market.applications import CallApplication
 
@@ -49,11 +51,19 @@ def _changes(before: core.Version, after: core.Version) -> Iterator[tuple[tuple[
 def first_difference(parent: core.Version, here: ChangedRows, there: ChangedRows, place: str) -> Difference | None:
     """Compare two executions on ``parent``. The application's rows come first, since the others follow from them."""
     for table, key in sorted(here.keys() | there.keys(), key=lambda row: (row[0] != Table.PROGRAMS, row)):
-        own, other = (each.get((table, key), parent.get(table, key)) for each in (here, there))
-        if own != other:
-            (name, first), (_, second) = (_describe(table, key, row) for row in (own, other))
-            sentence = f"{name} is {first:.{_MAX_SHOWN}} here, and {second:.{_MAX_SHOWN}} {place}"
-            return Difference(sentence, decode_key(key[1:]) if _is_stored(table, key) else None)
+        rows = [each.get((table, key), parent.get(table, key)) for each in (here, there)]
+        parts = None
+        if _is_stored(table, key):
+            entries = [_entry_of(key, row) for row in rows]
+            if entries[0][1] == entries[1][1]:  # Only the children of a long key may differ, and their rows follow.
+                continue
+            parts = decode_key(next(path for path, value in entries if value))
+            name, (first, second) = f"the key {parts!r}", (_value_text(value) for _, value in entries)
+        elif rows[0] != rows[1]:
+            (name, first), (_, second) = (_describe(table, key, row) for row in rows)
+        else:
+            continue
+        return Difference(f"{name} is {first:.{_MAX_SHOWN}} here, and {second:.{_MAX_SHOWN}} {place}", parts)
     return None
 
 
@@ -76,8 +86,11 @@ def describe_block(height: int, batches: Sequence[core.Columns], after: core.Ver
 
 def describe_writes(rows: ChangedRows) -> str:
     """List the first of the store's keys that a block has written, for a comparison with another node."""
-    written = [_describe(*place, row) for place, row in rows.items() if _is_stored(*place)]
-    listed = "; ".join(f"{name} is {text:.{_MAX_SHOWN}}" for name, text in written[:_MAX_LISTED])
+    entries = [(row, *_entry_of(key, row)) for (table, key), row in rows.items() if _is_stored(table, key)]
+    written = [(path, value) for row, path, value in entries if value or (row is None and is_whole_key(path))]
+    listed = "; ".join(
+        f"the key {decode_key(path)!r} is {_value_text(value):.{_MAX_SHOWN}}" for path, value in written[:_MAX_LISTED]
+    )
     return f"It has written {len(written)} of the store's keys{': ' * bool(listed)}{listed}"
 
 
@@ -85,13 +98,19 @@ def _is_stored(table: int, key: bytes) -> bool:
     return (table, key[0]) == (StoreRow.table, StoreRow.kind)
 
 
+def _entry_of(key: bytes, row: bytes | None) -> tuple[bytes, bytes]:
+    return entry_of(key, StoreRow.decode(row) if row else None)
+
+
+def _value_text(value: bytes) -> str:
+    return repr(decode_value(value)) if value else "absent"
+
+
 def _describe(table: int, key: bytes, row: bytes | None) -> tuple[str, str]:
     """Return the name and the content of a row, in the application's terms where it has any."""
     kind = key[0] if table == Table.PROGRAMS else None
     text: object
-    if kind == StoreRow.kind:
-        name, text = f"the key {decode_key(key[1:])!r}", row and repr(decode_value(StoreRow.decode(row).value))
-    elif kind == ApplicationEvent.kind:
+    if kind == ApplicationEvent.kind:
         event = ApplicationEvent.decode(row) if row else None
         name, text = f"event {int.from_bytes(key[1:9])}", event and f"{event.name} {decode_value(event.fields)!r}"
     elif kind == ScheduledCall.kind:

@@ -20,6 +20,7 @@ from p2pledger.market.features.applications.running import (
     MethodFailed,
     bind_call,
     code_in_force,
+    require_types_of_rules,
     run,
 )
 from p2pledger.market.features.applications.wake_ups import forget_wake_up, number_of
@@ -48,6 +49,10 @@ def found_application(books: Books, genesis: Genesis) -> None:
     if block.has(Gate.METERED_APPLICATIONS):
         require_meterable(find_version(genesis.network_id, entry.digest, entry.name))
     code = code_in_force(books, block)
+    try:
+        require_types_of_rules(code)
+    except Refused as refusal:
+        raise BadConfiguration(f"{code.name} cannot be loaded", why=refusal.rule, code="bad_application") from None
     if setup := code.methods.get("setup"):
         try:
             run(books, block, code, setup, {}, Meter(HOOK_STEPS))

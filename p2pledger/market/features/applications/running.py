@@ -2,6 +2,7 @@
 
     the method                                                 the result
     raises Reject, or does not accept a payment                application_rejected, with the reason
+    gets an argument that its class refuses                    bad_call
     exceeds a limit, or raises anything else                   application_failed, and a fault for the log
     exhausts the memory, or cannot read a row                  the node stops
 
@@ -20,11 +21,11 @@ from p2pledger.engine.ledger.outcome import APPLICATION_ITEM, Fault
 from p2pledger.market.conditions.applications import is_migrating, require_application
 from p2pledger.market.features.applications.context import create_context, encode_within, unaccepted_payments
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.applications.annotations import Dialect
 from p2pledger.primitives.applications.code import ApplicationCode, find_code
-from p2pledger.primitives.applications.interface import Method, Reject, run_method
+from p2pledger.primitives.applications.interface import InvalidArgument, Method, Reject, run_method
 from p2pledger.primitives.applications.isolation import StackUnavailable
 from p2pledger.primitives.applications.metering.meter import Meter
-from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.modules import MODULE_PREFIX
 from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
 from p2pledger.primitives.applications.usage import read_processor_ns
@@ -58,13 +59,21 @@ def code_in_force(books: Books, block: BlockContext, *, runs_method: bool = True
     return find_code(block.spec.network_id, row.digest, row.name, is_metered=row.is_metered)
 
 
+def require_types_of_rules(code: ApplicationCode) -> None:
+    """Refuse a version that is not metered, and has parameters that only a metered one can take."""
+    if any(each.is_basic and not each.has_basic_parameters for each in code.methods.values()):
+        raise Refused(Reason.APPLICATION_FAILED, "the types of its parameters need rules version 10")
+
+
 def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> tuple[Method, dict[str, Any]]:
     """Return a method of this kind and its checked arguments, or refuse with ``bad_call``."""
     method = code.methods.get(name)
     if method is None or method.line.kind != kind:
         raise Refused(Reason.BAD_CALL, f"there is no {kind} {name}")
     try:
-        return method, check_arguments(method.line.parameters, decode_value(arguments) if arguments else {})
+        given = decode_value(arguments, is_basic=method.is_basic) if arguments else {}
+        dialect = Dialect.BASIC if method.is_basic else Dialect.FULL
+        return method, check_arguments(method.line.parameters, given, dialect=dialect)
     except ValueError as error:
         problem = str(error) if isinstance(error, BadArguments) else "the arguments are malformed"
     raise Refused(Reason.BAD_CALL, problem)
@@ -95,9 +104,7 @@ def run(
     try:
         value = run_method(method, code.instance, context, arguments, meter if is_metered else None)
         if value is not None and result_bytes:
-            if is_metered:
-                meter.spend(reading_steps(value, meter.left))
-            data = encode_within(value, result_bytes, "the result")
+            data = encode_within(value, result_bytes, "the result", meter if is_metered else None)
     except (KeyboardInterrupt, MemoryError, StackUnavailable):
         raise
     except BaseException as error:
@@ -105,6 +112,8 @@ def run(
         reason = error.args[0] if isinstance(error, Reject) and error.args else None
         if type(reason) is str and meter.left >= 0:
             refusal = Refused(Reason.APPLICATION_REJECTED, reason.encode(errors="replace").decode())
+        elif isinstance(error, InvalidArgument) and meter.left >= 0:
+            refusal = Refused(Reason.BAD_CALL, str(error))
         else:
             refusal = _describe_failure(method, error)
     if meter.local_error is not None:

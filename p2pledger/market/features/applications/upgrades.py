@@ -31,7 +31,7 @@ from p2pledger.market.conditions.applications import (
 from p2pledger.market.features.applications import lifecycle
 from p2pledger.market.features.applications.context import add_event
 from p2pledger.market.features.applications.rows import SavedValue, StoreRow
-from p2pledger.market.features.applications.running import HOOK_STEPS, QUERY_STEPS, run
+from p2pledger.market.features.applications.running import HOOK_STEPS, QUERY_STEPS, require_types_of_rules, run
 from p2pledger.market.features.governance.rows import proposal_numbered, put_proposal
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
@@ -91,11 +91,12 @@ def _run_round(books: Books, block: BlockContext, row: UpgradeRow) -> int:
 
 
 def _load_next_version(block: BlockContext, row: ApplicationRow) -> ApplicationCode:
-    """Return the accepted version's code, or refuse one that can only run under rules version 9."""
+    """Return the accepted version's code, or refuse one that cannot run under the block's rules."""
     version, is_metered = (block.spec.network_id, row.next_digest, row.next_name), block.has(Gate.METERED_APPLICATIONS)
     if is_metered and find_version(*version).metering_fault:
         raise Refused(Reason.APPLICATION_FAILED, "the code cannot be loaded with metering")
-    return find_code(*version, is_metered=is_metered)
+    require_types_of_rules(code := find_code(*version, is_metered=is_metered))
+    return code
 
 
 def _migrate(books: Books, block: BlockContext, code: ApplicationCode, row: UpgradeRow, meter: Meter) -> bytes:

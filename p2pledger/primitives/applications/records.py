@@ -1,0 +1,113 @@
+"""Reads the four kinds of record classes: dataclasses, named tuples, typed dicts and pydantic models.
+
+Only the names, annotations and values of their fields are used, so no library decides a byte. pydantic is recognised
+by its attributes, and never imported.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import typing
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, NamedTuple
+
+
+class RecordClass(NamedTuple):
+    """A record's class. Both functions take the fields by name.
+
+    ``validate`` creates a record from a caller's values. ``restore`` creates one from values that the application has
+    written, and runs no pydantic validator: a second run might change them, and a stricter one might refuse them.
+    """
+
+    annotations: Mapping[str, object]
+    optional: frozenset[str]
+    validate: Callable[..., object]
+    restore: Callable[..., object]
+    is_frozen: bool
+    applies_constraints: bool = False
+
+
+def _is_model(kind: type) -> bool:
+    return hasattr(kind, "__pydantic_fields_set__")
+
+
+def _is_named_tuple(kind: type) -> bool:
+    return issubclass(kind, tuple) and hasattr(kind, "_fields")
+
+
+def is_typed_dict(kind: type) -> bool:
+    return issubclass(kind, dict) and hasattr(kind, "__required_keys__")
+
+
+def is_record_class(kind: type) -> bool:
+    return dataclasses.is_dataclass(kind) or _is_model(kind) or _is_named_tuple(kind) or is_typed_dict(kind)
+
+
+def fields_of_record(value: Any) -> dict[str, Any] | None:
+    """Return the fields of a dataclass or a model, or None for any other value."""
+    kind = type(value)
+    if hasattr(kind, "__dataclass_fields__"):
+        return {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
+    if _is_model(kind):
+        return {name: getattr(value, name) for name in kind.model_fields} | (value.model_extra or {})
+    return None
+
+
+def read_record_class(kind: Any) -> RecordClass:
+    """Describe a class for which ``is_record_class`` holds. Raises TypeError if a part of its records would be lost."""
+    if _is_model(kind):
+        return _read_model(kind)
+    hints = typing.get_type_hints(kind, include_extras=True)
+    if is_typed_dict(kind):
+        return _read_typed_dict(kind, hints)
+    if _is_named_tuple(kind):
+        annotations = {name: hints.get(name, Any) for name in kind._fields}
+        return RecordClass(annotations, frozenset(kind._field_defaults), kind, kind, is_frozen=True)
+    fields = dataclasses.fields(kind)
+    if not all(each.init for each in fields) or any(isinstance(each, dataclasses.InitVar) for each in hints.values()):
+        raise TypeError(f"the constructor of {kind.__name__} must take exactly its fields")
+    missing = dataclasses.MISSING
+    optional = frozenset(each.name for each in fields if not (each.default is missing is each.default_factory))
+    annotations = {each.name: hints[each.name] for each in fields}
+    is_pydantic = hasattr(kind, "__pydantic_validator__")
+    return RecordClass(annotations, optional, kind, kind, kind.__dataclass_params__.frozen, is_pydantic)
+
+
+def _read_typed_dict(kind: Any, hints: Mapping[str, object]) -> RecordClass:
+    annotations, optional = dict(hints), set(kind.__optional_keys__)
+    for name, hint in hints.items():  # The class misses these marks in annotations that are texts.
+        if (mark := typing.get_origin(hint)) in (typing.Required, typing.NotRequired):
+            annotations[name] = typing.get_args(hint)[0]
+            optional = optional | {name} if mark is typing.NotRequired else optional - {name}
+    return RecordClass(annotations, frozenset(optional), dict, dict, is_frozen=True)
+
+
+def _read_model(kind: Any) -> RecordClass:
+    kind.model_rebuild()  # Otherwise the first call in each process might do it.
+    fields, config = kind.model_fields, kind.model_config
+    if kind.__pydantic_root_model__ or config.get("extra") == "allow":
+        raise TypeError(f"{kind.__name__} must have named fields, and allow no extra ones")
+    aliases = {name: each.validation_alias for name, each in fields.items() if each.validation_alias is not None}
+    if not all(type(alias) is str for alias in aliases.values()):
+        raise TypeError(f"the aliases in {kind.__name__} must be plain texts")
+    validate, restore = kind, kind.model_construct
+    if aliases:
+        restore = partial(_call_with_aliases, restore, aliases)
+        if config.get("validate_by_alias", True):
+            validate = partial(_call_with_aliases, validate, aliases)
+    annotations = {name: each.annotation for name, each in fields.items()}
+    optional = frozenset(name for name, each in fields.items() if not each.is_required())
+    return RecordClass(annotations, optional, validate, restore, bool(config.get("frozen")), applies_constraints=True)
+
+
+def _call_with_aliases(create: Callable[..., object], aliases: Mapping[str, str], /, **fields: object) -> object:
+    return create(**{aliases.get(name, name): value for name, value in fields.items()})
+
+
+def invalid_field(error: BaseException) -> object:
+    """Return the first field that a pydantic error names, or None."""
+    if not type(error).__module__.startswith("pydantic_core"):
+        return None
+    problems: Any = error
+    return next(iter(problems.errors()[0]["loc"]), None)

@@ -1,0 +1,1 @@
+"""An application of several modules, with records of each kind."""
