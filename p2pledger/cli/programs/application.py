@@ -44,7 +44,6 @@ _Calling = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "o
 def show(query: CurrentQuery) -> None:
     """Show the application's versions with their hashes, its Python, its newest upgrade and its methods."""
     from p2pledger.client.api.code.application_results import signature_of
-    from p2pledger.primitives.text.dates import time_text
     from p2pledger.primitives.text.display import escape_invisible
 
     async def read(client: Queries, names: Names) -> tuple[Viewed[ApplicationInfo], ApplicationStatus]:

@@ -9,6 +9,7 @@ import pytest
 from p2pledger.application import Account
 from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger
+from tests.market.features.applications.files import write
 from tests.market.features.applications.probe import CASH, Probe
 from tests.services.web.conftest import bearer, keypair
 
@@ -70,3 +71,22 @@ def test_a_wake_up_is_shown_alike_by_http_the_library_and_the_command(cluster, w
     listed = json.loads(p2pledger("application", "wake-ups", "--json", "-d", cluster.directory).data)
     assert listed["wake_ups"] == [asdict(waiting)]
     assert "number=7" in p2pledger("application", "wake-ups", "-d", cluster.directory).data
+
+
+REMINDERS = """
+class App(Application):
+    @transaction
+    def plan(self, ctx: Context) -> None:
+        ctx.wake_at(ctx.time_ms + 3_600_000, "remind", who=ctx.sender)
+
+    @scheduled
+    def remind(self, ctx: Context, who: Account) -> None:
+        ctx.emit("reminded")
+"""
+
+
+def test_the_commands_show_a_wake_up_that_names_an_account(tmp_path, p2pledger):
+    with Cluster(1, application=write(tmp_path / "a.py", REMINDERS), processes=False) as own:
+        own.ledger("alice").call("plan", by="alice")
+        assert "who=alice" in p2pledger("application", "wake-ups", "-d", own.directory).data.replace('"', "")
+        assert "waiting  1 wake-up, the first due at" in p2pledger("application", "show", "-d", own.directory).data

@@ -49,7 +49,7 @@ def identifiers_in(value: object) -> Iterator[bytes]:
         for field in value.form:
             yield from _identifiers_of(field, getattr(value, field.name))
     elif isinstance(value, bytes) and len(value) in (16, 32):
-        yield value
+        yield bytes(value)  # A request takes no subclass, such as the Account of an application.
     elif isinstance(value, list | tuple | dict):
         for each in value.items() if isinstance(value, dict) else value:
             yield from identifiers_in(each)
