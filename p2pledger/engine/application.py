@@ -77,6 +77,16 @@ class LogHead(NamedTuple):
     last_height: int
 
 
+class TrialMode(Enum):
+    """Where a node tries the calls of a user's application, and whether it may admit one untried."""
+
+    IN_PLACE = auto()
+    IN_WORKER = auto()
+    """They run in another process, for which a trial may wait seconds."""
+    EVERY_CALL = auto()
+    """Like ``IN_WORKER``. A call could hang a block, so one for which there is no time is refused as *busy*."""
+
+
 class TrialRefusal(NamedTuple):
     """The reason code and the text with which a node refuses a transaction that it has tried, and a log's traceback.
 
@@ -177,6 +187,9 @@ class Application(Protocol[AccessT]):
         self, parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec
     ) -> Outcome:
         """Execute a block's verified batches on the state after its parent. Raise PeerFault for an invalid header."""
+
+    def trial_mode(self, state: Readable, genesis: Genesis) -> TrialMode:
+        """Return how ``try_transactions`` would try the calls of the user's application on this state."""
 
     def try_transactions(
         self,

@@ -21,7 +21,7 @@ from p2pledger.market.conditions.wake_up_queue import next_wake_up_ms
 from p2pledger.market.execution.divergence import explain_divergence
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.market.execution.trials import try_calls
+from p2pledger.market.execution.trials import trial_mode, try_calls
 from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.features.confidential.legs import count_legs
 from p2pledger.market.features.settlement.fails.outages import without_routine_watches
@@ -72,6 +72,7 @@ class _Market:
     row_names = ROW_NAMES
 
     genesis_state = staticmethod(genesis_state)
+    trial_mode = staticmethod(trial_mode)
     try_transactions = staticmethod(try_calls)
     find_obstacle = staticmethod(environment.find_obstacle)
     explain_other_result = staticmethod(environment.explain_other_result)

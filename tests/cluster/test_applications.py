@@ -154,35 +154,6 @@ def test_validators_without_a_quorum_name_the_first_key_that_differs(tmp_path):
         wait_until(lambda: any("first difference: the key ('usage',)" in log.read_text() for log in logs), timeout_s=30)
 
 
-STUCK = """
-import difflib
-from p2pledger.application import Application, Context, query, transaction
-
-def compare(size):
-    return difflib.SequenceMatcher(None, "ab" * size, "ba" * size, autojunk=False).ratio() > 0.5
-
-class Stuck(Application):
-    @transaction
-    def check(self, ctx: Context, size: int) -> bool:
-        return compare(size)
-
-    @query
-    def is_similar(self, ctx: Context, size: int) -> bool:
-        return compare(size)
-"""
-
-
-def test_a_library_that_takes_hours_hangs_no_trial_and_no_query(tmp_path):
-    (path := tmp_path / "stuck.py").write_text(STUCK)
-    with sync.Cluster(1, application=f"{path}:Stuck") as cluster:
-        ledger = cluster.ledger("alice")
-        with pytest.raises(Refused, match="TookTooLong"):
-            ledger.call("check", by="alice", size=200_000, once="first")
-        with pytest.raises(p2pledger.P2PLedgerError, match="more than 2 s"):
-            ledger.query("is_similar", size=200_000)
-        assert ledger.call("check", by="alice", size=9).value is ledger.query("is_similar", size=9).value is True
-
-
 def test_the_commands_call_query_and_upgrade(tmp_path, p2pledger_process):
     def run(*words, code=0):
         done = p2pledger_process("application", *words, "--directory", tmp_path)

@@ -53,12 +53,12 @@ PURE = (
 """These use no clock, randomness or I/O, so the simulator and the server drive the same objects."""
 IMPURE = (
     "engine.network.transport engine.network.certificates market.index market.application"
-    " primitives.applications.native_stack primitives.applications.interruption primitives.applications.metering"
+    " primitives.applications.native_stack primitives.applications.metering"
     " primitives.applications.printing primitives.applications.usage"
 )
-"""The exceptions within them. ``native_stack`` uses a thread only for its stack, while the caller waits. Only a server
-causes an ``interruption``, and ``metering`` imports these modules only to recognise their objects. ``printing``
-writes an application's output, which nothing reads back. ``usage`` reads the processor time for metrics alone.
+"""The exceptions within them. ``native_stack`` uses a thread only for its stack, while the caller waits.
+``metering`` imports these modules only to recognise their objects. ``printing`` writes an application's output, which
+nothing reads back. ``usage`` reads the processor time for metrics alone.
 """
 CLOCK_METHODS = frozenset({"now", "utcnow", "today", "timestamp", "fromtimestamp", "astimezone", "strftime"})
 """The parts of ``datetime`` that read the machine's clock, time zone or locale."""

@@ -36,6 +36,8 @@ class JobKind(StrEnum):
     """It takes about as long as its estimate."""
     UNBOUNDED = "unbounded"
     """It may take much longer, so it never runs in the event loop."""
+    TRIAL = "trial"
+    """It may wait seconds for another process, so it has a thread of its own."""
     LOOKUP = "lookup"
     """It serves a reader, and is short."""
     STREAM = "stream"

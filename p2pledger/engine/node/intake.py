@@ -37,7 +37,7 @@ from p2pledger.engine.node.batches import (
     scan_signed_batch,
 )
 from p2pledger.engine.node.chain import Entry
-from p2pledger.engine.node.effects import JobKind, Persist, ReportAdmission, Stage, StreamBatch, WantBatches
+from p2pledger.engine.node.effects import Persist, ReportAdmission, Stage, StreamBatch, WantBatches
 from p2pledger.engine.node.fairness import BlockShares, is_light_sender
 from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
 from p2pledger.engine.node.flow_control import Backlog
@@ -45,7 +45,7 @@ from p2pledger.engine.node.mempool import Candidate, CheckedTransactions, check_
 from p2pledger.engine.node.priority import FastLane
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.submissions import SubmissionTracker
-from p2pledger.engine.node.trials import MAX_PENDING, Refusals, Trials
+from p2pledger.engine.node.trials import Refusals, Trials
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
 from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord
@@ -337,11 +337,11 @@ class Intake:
             self.close_batches()  # Before the next check begins, for which a batch would wait.
 
         cost_us = 2 * _SIGNATURE_COST_US * len(transactions)
-        pending = self.submissions.pending
-        if self._trials is None or len(pending) > MAX_PENDING:
+        trials = self._trials
+        if not (trials and (planned := trials.prepare(self._family.tip, rules_version, self.submissions.pending))):
             self._out.schedule_inline_job(run, on_checked, cost_us=cost_us)
             return
-        trials, try_all = self._trials, self._trials.prepare(self._family.tip, rules_version, pending)
+        try_all, kind = planned
 
         def run_with_trial() -> tuple[CheckedTransactions, Refusals]:
             return (checked := run()), try_all(checked)
@@ -352,7 +352,7 @@ class Intake:
             self._out.extend(self.submissions.admit(handed_in, checked, self._chain.root, self._out.now_ms, refusals))
             self.close_batches()
 
-        self._out.schedule_job(run_with_trial, on_tried, cost_us=cost_us, kind=JobKind.UNBOUNDED)
+        self._out.schedule_job(run_with_trial, on_tried, cost_us=cost_us, kind=kind)
 
     @property
     def is_holding(self) -> bool:

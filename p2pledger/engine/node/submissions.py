@@ -172,7 +172,7 @@ class SubmissionTracker:
     ) -> list[ReportAdmission | ReportFinal]:
         """Admit the checked transactions to the mempool or refuse them, and answer each submission.
 
-        ``refusals`` are those of a trial. An outcome of height 0 follows each, and carries its text.
+        ``refusals`` are those of a trial. An outcome of height 0 follows each but *busy*, and carries its text.
         """
         self.is_checking = False
         self._checking_bytes = 0
@@ -222,7 +222,9 @@ class SubmissionTracker:
             )
             if reason is Reason.OK:
                 assert isinstance(result, Candidate)
-                if refusal := refusals.get(result.data):
+                if (refusal := refusals.get(result.data)) and refusal.code == Reason.BUSY:
+                    reason = Reason.BUSY
+                elif refusal:
                     reason, rules = Reason(refusal.code), ((0, refusal.rule),) if refusal.rule else ()
                     executed.append(ReportFinal(client, 0, 0, result.id, reason.to_bytes(2, "big") + bytes(2), rules))
                 else:

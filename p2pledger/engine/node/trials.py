@@ -1,6 +1,7 @@
 """Has a user's application try the transactions that clients have submitted, before they enter the mempool.
 
 A trial only saves the network work. A transaction that is not tried, or is in doubt, gets its result from a block.
+The exception is code that could hang a block. Then the node tries every call, however busy it is.
 """
 
 from __future__ import annotations
@@ -8,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
-from p2pledger.engine.application import Application, TrialRefusal
+from p2pledger.engine.application import Application, TrialMode, TrialRefusal
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.node.chain import Entry
+from p2pledger.engine.node.effects import JobKind
 from p2pledger.engine.node.family import FamilyHost
 from p2pledger.engine.node.mempool import CheckedTransactions
 from p2pledger.primitives.applications.usage import Usage
@@ -37,17 +39,24 @@ class Trials:
 
     def prepare(
         self, tip: Entry, rules_version: int, pending: Collection[bytes]
-    ) -> Callable[[CheckedTransactions], Refusals]:
-        """Return a pure function that tries checked transactions on the present state.
+    ) -> tuple[Callable[[CheckedTransactions], Refusals], JobKind] | None:
+        """Return a pure function that tries checked transactions on the present state, and its kind of job.
 
         A transaction is refused only if it also fails after ``tip``, which another node may already know to be final,
-        and if none of the ``pending`` transactions names its signer.
+        and if none of the ``pending`` transactions names its signer. A node with too many of them returns None.
         """
-        host, root, earlier = self._host, self._host.chain.root, tuple(pending)
-        if pending and root.outcome is not None and Reason.BLOCK_FULL in root.outcome.codes[1::4]:
+        host, root = self._host, self._host.chain.root
+        assert root.outcome is not None
+        mode = self._application.trial_mode(root.outcome.version, host.genesis)
+        must_try, is_busy = mode is TrialMode.EVERY_CALL, len(pending) > MAX_PENDING
+        if is_busy and not must_try:
+            return None
+        if pending and Reason.BLOCK_FULL in root.outcome.codes[1::4]:
             self._busy_until_ms = host.out.now_ms + _BUSY_MS
-        if host.out.now_ms < self._busy_until_ms:
-            return lambda _: {}
+        is_busy = is_busy or host.out.now_ms < self._busy_until_ms
+        if is_busy and not must_try:
+            return lambda _: {}, JobKind.UNBOUNDED
+        earlier = () if is_busy else tuple(pending)
         states = [
             (entry.outcome.version, entry.block.height + 1, host.clock.time_ms(entry, host.out.now_ms))
             for entry in ((root,) if tip is root else (root, tip))
@@ -55,16 +64,19 @@ class Trials:
         ]
 
         def run(checked: CheckedTransactions) -> Refusals:
-            waiting = tried = checked.accepted(MAX_TRIALS)
-            refusals = None
+            tried = checked.accepted(len(checked) if must_try else MAX_TRIALS)
+            refusable = [] if is_busy else tried[:MAX_TRIALS]
+            waiting, certain, doubtful = tried, {}, dict[bytes, TrialRefusal]()
             for state, height, time_ms in states:
                 found = self._application.try_transactions(state, waiting, height, time_ms, self._spec, rules_version)
-                refusals = found if refusals is None else {data: refusals[data] for data in found}
-                if not (waiting := [each for each in waiting if each[1] in refusals]):
+                certain |= {data: each for data, each in found.items() if not each.signer}
+                waiting = [each for each in refusable if each[1] in found and each[1] not in certain]
+                doubtful = {data: doubtful.get(data, found[data]) for _, data in waiting}
+                if not waiting:
                     break
-            return _without_dependent(refusals, earlier, tried) if refusals else {}
+            return certain | _without_dependent(certain | doubtful, earlier, refusable) if doubtful else certain
 
-        return run
+        return run, JobKind.UNBOUNDED if mode is TrialMode.IN_PLACE else JobKind.TRIAL
 
     def record(self, refusals: Refusals) -> None:
         """Count the refusals, and log the traceback of one. Any client can cause them, so most are not logged."""

@@ -34,6 +34,7 @@ from p2pledger.engine.network.read_only import ReadOnlyPeer
 from p2pledger.engine.network.routes import Routing
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server.addresses import AddressBookFile
+from p2pledger.engine.server.application_workers import application_workers
 from p2pledger.engine.server.integrity.repair_sources import RepairSources
 from p2pledger.engine.server.integrity.scrubbing import Scrubber
 from p2pledger.engine.server.integrity.startup_repair import repair_at_start
@@ -128,6 +129,7 @@ async def _open_once(
         if entry := genesis.application:
             find_version(genesis.network_id, entry.digest, entry.name)  # Other code must not get as far as a vote.
             opened.enter_context(watch_slow_calls(journal.write))
+            opened.enter_context(application_workers(genesis.network_id))
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_open_store(config, genesis, keypair, journal, has_peers))
         signer, unwatched = None, keypair  # Until the node runs, nothing would end an absence of a watched signer.

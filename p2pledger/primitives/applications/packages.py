@@ -64,6 +64,11 @@ def is_package(source: bytes) -> bool:
     return source.startswith(_FIRST_LINE)
 
 
+def files_of(source: bytes) -> Mapping[str, bytes]:
+    """Return the modules of a file or a package by path. A lone file has an empty path."""
+    return Package.decode(source).files if is_package(source) else {"": source}
+
+
 def digest_of_source(source: bytes) -> bytes:
     """Return the hash of a file or a package. It is the same in a checkout with Windows line endings."""
     return sha256(source if is_package(source) else source.replace(b"\r\n", b"\n")).digest()
@@ -91,6 +96,14 @@ def imported_names(source: bytes, path: str) -> Iterator[str]:
         elif isinstance(node, ast.ImportFrom) and node.level <= path.count("/"):
             module = resolve_import(node.module or "", node.level, path)
             yield from (f"{module}.{alias.name}" for alias in node.names)
+
+
+def outside_imports(source: bytes) -> set[str]:
+    """Return the names that a file or a package imports from other modules than its own."""
+    files = files_of(source)
+    own = {module_name_of(path).partition(".")[0] for path in files}
+    names = {name for path, text in files.items() for name in imported_names(text, path)}
+    return {name for name in names if name.partition(".")[0] not in own}
 
 
 def executed_nodes(source: bytes) -> Iterator[ast.AST]:

@@ -600,7 +600,7 @@ class Driver:
         self._poller.wake()
 
     def _compute(self, job: Compute) -> None:
-        if job.cost_us < self.inline_us and job.kind not in (JobKind.UNBOUNDED, JobKind.QUERY):
+        if job.cost_us < self.inline_us and job.kind not in (JobKind.UNBOUNDED, JobKind.TRIAL, JobKind.QUERY):
             self._enqueue([Computed(job.job, job.run())])
         else:
             self._large_jobs.append(job)

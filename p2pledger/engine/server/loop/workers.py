@@ -3,7 +3,7 @@
 ``trio.to_thread`` needs several rounds of Trio's loop to start a job and to return its result, and on a busy node each
 round waits for a whole turn of the driver. Here a job starts at once, and the driver collects results within a turn.
 
-Settlement, lookups, streams and long queries each have their own threads and queue, so that none waits behind another.
+Settlement, trials, lookups, streams and long queries have their own threads and queues, so none waits behind another.
 """
 
 from __future__ import annotations
@@ -66,13 +66,14 @@ class Workers:
     def __init__(self, count: int, notify: Callable[[], None]) -> None:
         pool = partial(_Pool, run=self._run_job, notify=notify)
         self._settlement = pool("compute", count)
-        self._for_readers = {
+        self._for_clients = {
+            JobKind.TRIAL: pool("trial", 1),
             JobKind.LOOKUP: pool("lookup", 1),
             JobKind.STREAM: pool("stream", 1),
             JobKind.QUERY: pool("query", _QUERY_THREADS_PER_WORKER * count),
         }
         self._mining = pool("mining", count)  # It never ends, so queries must not give way to it.
-        self._pools = self._settlement, self._mining, *self._for_readers.values()
+        self._pools = self._settlement, self._mining, *self._for_clients.values()
         self._is_cancelled = False
         self.is_loop_busy = False
         """Whether the event loop has work. Long queries give way to it, and to the threads for settlement."""
@@ -82,7 +83,7 @@ class Workers:
 
     def start(self, job: Compute) -> None:
         """Run a job as soon as a thread of its kind is free."""
-        pool = self._for_readers.get(job.kind, self._settlement) if job.hashes is None else self._mining
+        pool = self._for_clients.get(job.kind, self._settlement) if job.hashes is None else self._mining
         pool.start(job)
 
     def collect(self) -> Computed:

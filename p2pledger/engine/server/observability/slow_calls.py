@@ -1,6 +1,6 @@
-"""Logs the stack of an application's method that runs for a long time, and interrupts it in a trial or a query.
+"""Logs the stack of an application's method that runs for a long time.
 
-A block cannot be interrupted in the same place on every node, so there the node only reports it. A thread of its own
+A block cannot be interrupted in the same place on every node, so the node only reports it. A thread of its own
 samples the stacks, which costs the calls nothing, and works even while a call blocks the event loop.
 """
 
@@ -17,7 +17,6 @@ from typing import Final
 
 from p2pledger.engine.application import Log
 from p2pledger.primitives.applications.interface import run_method
-from p2pledger.primitives.applications.interruption import WATCHDOGS, interrupt_overdue
 from p2pledger.primitives.garbage import pause_collector
 
 SLOW_S: Final = 1.0
@@ -31,11 +30,9 @@ def watch_slow_calls(log: Log) -> Iterator[None]:
     has_ended = threading.Event()
     thread = threading.Thread(target=_watch, args=(log, has_ended), name="slow calls", daemon=True)
     thread.start()
-    WATCHDOGS.add(thread)
     try:
         yield
     finally:
-        WATCHDOGS.remove(thread)
         has_ended.set()
         thread.join()
 
@@ -50,7 +47,6 @@ def _watch(log: Log, has_ended: threading.Event) -> None:
                 seen[call] = began_s, 2 * report_s
                 stack = "".join(StackSummary.extract(iter(stacks[call][-_MAX_FRAMES:])).format())
                 log("warning", "slow_application", (("seconds", round(now_s - began_s)), ("stack", stack)))
-        interrupt_overdue()
 
 
 def _running_calls() -> dict[FrameType, list[tuple[FrameType, int]]]:

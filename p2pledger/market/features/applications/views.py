@@ -6,10 +6,10 @@ for the readers of everything. A call's result is for whoever can name its trans
 
 from __future__ import annotations
 
-from functools import partial
 from itertools import islice
 from typing import Final
 
+from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import (
     APPLICATION_KEY,
     UPGRADE_KEY,
@@ -30,16 +30,17 @@ from p2pledger.market.features.applications.rows import (
 )
 from p2pledger.market.features.applications.rules import result_lifetime_ms
 from p2pledger.market.features.applications.running import QUERY_STEPS, MethodFailed, bind_call, code_in_force, run
+from p2pledger.market.features.applications.trial_runs import run_trial
 from p2pledger.market.features.applications.wake_ups import last_wake_up, number_of
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
-from p2pledger.market.rule import Refused
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.code import ApplicationCode
-from p2pledger.primitives.applications.interruption import MAX_RUN_S, TookTooLong, call_interruptibly
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.packages import Package, is_package
+from p2pledger.primitives.applications.workers import TrialFailed
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_QUERY_RESULT_BYTES, MAX_VALUE_BYTES
@@ -95,24 +96,24 @@ def application_query(read: Reading, fields: Fields) -> QueryValue:
     name, data = fields.text("method", most=64), fields.binary("arguments", most=MAX_VALUE_BYTES)
     _require_full_access(read)
     _require_code(read)
-    block = read.block.height, read.block.time_ms
     try:
-        code = code_in_force(read.books, read.block)
+        code, text, value = run_trial(_run_query, read.books.state, read.block, name, data)
+    except TrialFailed as failure:
+        raise NoView("too_large", f"the query has failed: {failure}") from None
+    return QueryValue(code, text, value, read.block.height, read.block.time_ms)
+
+
+def _run_query(state: Readable, block: BlockContext, name: str, data: bytes) -> tuple[int, str, bytes]:
+    """Return a query's reason code, the text of its refusal, and its value."""
+    books = Books(state)
+    try:
+        code = code_in_force(books, block)
         method, arguments = bind_call(code, "query", name, data)
-        meter = Meter(QUERY_STEPS)
-        value = call_interruptibly(
-            partial(run, read.books, read.block, code, method, arguments, meter, MAX_QUERY_RESULT_BYTES)
-        )
+        return 0, "", run(books, block, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
     except MethodFailed as failure:
-        text = f"{failure.summary}: {failure.message}".removesuffix(": ")
-        return QueryValue(int(failure.reason), text, b"", *block)
+        return int(failure.reason), f"{failure.summary}: {failure.message}".removesuffix(": "), b""
     except Refused as refusal:
-        return QueryValue(int(refusal.reason), refusal.rule, b"", *block)
-    except (MemoryError, RecursionError):
-        raise NoView("too_large", "the query has exhausted the memory or the stack") from None
-    except TookTooLong:
-        raise NoView("too_large", f"the query has run for more than {MAX_RUN_S:g} s") from None
-    return QueryValue(0, "", value, *block)
+        return int(refusal.reason), refusal.rule, b""
 
 
 def application_result(read: Reading, fields: Fields) -> CallValue:

@@ -20,13 +20,13 @@ from random import Random, SystemRandom, random
 from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, WrapperDescriptorType
 from typing import Any, Final
 
-from p2pledger.primitives.applications.interruption import WATCHDOGS
 from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.meter import LOADING, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
 from p2pledger.primitives.applications.metering.prices import FUNCTION_PRICES, METHOD_PRICES, price_format
 from p2pledger.primitives.applications.metering.sets import SortedFrozenSet, SortedSet, with_order
 from p2pledger.primitives.applications.metering.sizes import SETS, TEXTS, copying_steps, reading_steps
+from p2pledger.primitives.applications.workers import WORKERS
 
 
 def _names(**by_module: str) -> frozenset[str]:
@@ -150,7 +150,7 @@ def guard_call(function: Any) -> Any:
         return functools.partial(_construct, function) if is_container else function
     receiver, name = _identify(function)
     meter = active_meter()
-    if name == "builtins.breakpoint" and WATCHDOGS:
+    if name == "builtins.breakpoint" and WORKERS:
         return lambda *_, **__: None
     if function is len and meter:
         return _count_length

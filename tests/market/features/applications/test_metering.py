@@ -1,13 +1,9 @@
 """Ordinary code keeps its results, and ordinary mistakes are harmless or refused."""
 
-import threading
-import time
-
 import pytest
 
 import p2pledger
 from p2pledger.market.serving.environment import find_obstacle
-from p2pledger.primitives.applications import interruption
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import Sandbox
@@ -232,25 +228,3 @@ def test_under_rules_9_a_block_has_no_budget_of_steps(looping):
     sandbox = Sandbox(["alice"], application=looping, rules=9)
     calls = [sandbox.sign_call("loop", by="alice", rounds=0, rows=900) for _ in range(8)]
     assert results_of(sandbox, calls) == ["ok"] * 8
-
-
-@pytest.mark.parametrize("swallowed", [(), BaseException])
-def test_an_overdue_run_is_interrupted_and_its_caller_is_not(monkeypatch, metered, swallowed):
-    monkeypatch.setattr(interruption, "MAX_RUN_S", 0)
-    watchdog, until_s = threading.Thread(target=interruption.interrupt_overdue), time.monotonic() + 30
-
-    def spin():
-        try:
-            watchdog.start()
-            while time.monotonic() < until_s:
-                pass
-        except swallowed:
-            return
-
-    with pytest.raises(interruption.TookTooLong):
-        interruption.call_interruptibly(spin)
-    watchdog.join()
-    assert time.monotonic() < until_s
-    assert interruption.call_interruptibly(int) == 0
-    interruption.interrupt_overdue()
-    assert call(metered, snippets.ORDINARY[0]) > 0

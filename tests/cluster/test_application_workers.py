@@ -1,0 +1,94 @@
+"""Work that no step counts hangs no node in a trial or a query, and reaches no block through that node."""
+
+import os
+import signal
+
+import pytest
+import trio
+
+import p2pledger
+from p2pledger import Refused, sync
+from p2pledger.application import Rejected
+from p2pledger.engine.node.trials import MAX_PENDING
+from p2pledger.engine.system import child_pids, process_status
+from tests.polling import wait_until
+
+pytestmark = pytest.mark.slow
+
+SOURCE = """
+{imports}
+from p2pledger.application import Application, Context, Reject, query, transaction
+
+def matches(size):
+    return bool({matcher}("(a+)+$", "a" * size + "!"))
+
+class App(Application):
+    @transaction
+    def check(self, ctx: Context, size: int) -> int:
+        if size < 0:
+            raise Reject("negative")
+        ctx.store["count"] = ctx.store.get("count", 0) + 1 + matches(size)
+        return ctx.store["count"]
+
+    @query
+    def count(self, ctx: Context, size: int) -> int:
+        return sum(value for _, value in ctx.store.scan()) + matches(size)
+"""
+ENDLESS = 80
+
+
+def write_application(folder, rules):
+    """With ``ENDLESS``, one call of C takes years: in a library, or in a version that is not metered."""
+    library = {"imports": "import re, unittest", "matcher": "search_in_library"}
+    library["imports"] += "\ndef search_in_library(*a): return unittest.TestCase().assertNotRegex(*a[::-1])"
+    parts = library if rules == 10 else {"imports": "import re", "matcher": "re.match"}
+    (path := folder / "app.py").write_text(SOURCE.format(**parts))
+    return f"{path}:App"
+
+
+@pytest.mark.parametrize("rules", [9, 10])
+def test_a_long_call_of_c_hangs_no_trial_and_no_query(tmp_path, rules):
+    with sync.Cluster(1, application=write_application(tmp_path, rules), rules=rules) as cluster:
+        ledger = cluster.ledger("alice")
+        with pytest.raises(Rejected, match="negative"):
+            ledger.call("check", by="alice", size=-1)
+        with pytest.raises(Refused, match="TookTooLong"):
+            ledger.call("check", by="alice", size=ENDLESS, once="first")
+        with pytest.raises(p2pledger.P2PLedgerError, match="more than 2 s"):
+            ledger.query("count", size=ENDLESS)
+        assert ledger.call("check", by="alice", size=3, once="first").value == ledger.query("count", size=3).value == 1
+        assert "the trial of 'check' has failed" in cluster.log_path("node-1").read_text()
+
+
+async def test_a_busy_node_admits_no_call_untried(tmp_path):
+    count = 2 * MAX_PENDING
+    async with p2pledger.Cluster(1, application=write_application(tmp_path, 10)) as cluster:
+        ledger = await cluster.ledger("alice")
+
+        async def call(size):
+            try:
+                await ledger.call("check", by="alice", size=size, timeout_s=60)
+            except Refused as refusal:
+                refused.append((size, "TookTooLong" in str(refusal)))
+
+        refused = []
+        async with trio.open_nursery() as nursery:
+            for size in *[3] * (count - 9), ENDLESS, *[3] * 9:
+                nursery.start_soon(call, size)
+        assert refused == [(ENDLESS, True)]
+        assert (await ledger.query("count", size=3)).value == count
+
+
+async def test_a_worker_in_a_long_call_ends_with_its_node(tmp_path):
+    def is_running(pid):
+        return (status := process_status(pid)) is not None and not status.is_zombie
+
+    async with p2pledger.Cluster(1, application=write_application(tmp_path, 10)) as cluster:
+        ledger, node = await cluster.ledger("alice"), cluster.ps()[0].process.pid
+        others = set(child_pids(node))
+        await ledger.query("count", size=3)
+        [worker] = set(child_pids(node)) - others
+        with trio.move_on_after(0.5):
+            await ledger.query("count", size=ENDLESS)
+        os.kill(node, signal.SIGKILL)
+        await trio.to_thread.run_sync(lambda: wait_until(lambda: not is_running(worker), timeout_s=30))
