@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields, is_dataclass, replace
+from functools import cache
+from itertools import chain
 from typing import Any
 
 from p2pledger.client.api.reading.queries import Queries
@@ -48,13 +50,25 @@ def identifiers_in(value: object) -> Iterator[bytes]:
     if isinstance(value, Operation):
         for field in value.form:
             yield from _identifiers_of(field, getattr(value, field.name))
-    elif isinstance(value, bytes) and len(value) in (16, 32):
-        yield bytes(value)  # A request takes no subclass, such as the Account of an application.
-    elif isinstance(value, list | tuple | dict):
-        for each in value.items() if isinstance(value, dict) else value:
-            yield from identifiers_in(each)
-    elif is_dataclass(value) and not isinstance(value, Names | type):
-        yield from identifiers_in([getattr(value, each.name) for each in fields(value)])
+        return
+    parts: Iterable[object] = ()
+    if isinstance(value, bytes):
+        if len(value) in (16, 32):
+            yield bytes(value)  # A request takes no subclass, such as the Account of an application.
+    elif isinstance(value, dict):
+        parts = chain.from_iterable(value.items())
+    elif isinstance(value, (list, tuple)):
+        parts = value
+    elif names := _field_names(type(value)):
+        parts = [getattr(value, name) for name in names]
+    for part in parts:
+        if not isinstance(part, (int, str)):  # Most parts of a long list are.
+            yield from identifiers_in(part)
+
+
+@cache
+def _field_names(kind: type) -> tuple[str, ...]:
+    return tuple(each.name for each in fields(kind)) if is_dataclass(kind) and not issubclass(kind, Names) else ()
 
 
 def _identifiers_of(field: Field, value: Any) -> Iterator[bytes]:
