@@ -316,6 +316,9 @@ class Application(Protocol[AccessT]):
     def has_parked_tasks(self, state: Readable) -> bool:
         """Return whether a scheduled task has failed and waits for an operator. It is a metric."""
 
+    def next_wake_up_ms(self, state: Readable) -> int | None:
+        """Return the time of the first wake-up that user code has scheduled, or None. Its delay is a metric."""
+
     def keep_index(
         self, directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal
     ) -> Awaitable[None]:

@@ -78,6 +78,7 @@ class _Market:
     explain_other_result = staticmethod(environment.explain_other_result)
     explain_divergence = staticmethod(explain_divergence)
     next_task_ms = staticmethod(next_work_ms)
+    next_wake_up_ms = staticmethod(next_wake_up_ms)
     effort = staticmethod(queries.effort)
     prepare = staticmethod(queries.prepare)
     stream_named = staticmethod(streams.stream_named)

@@ -66,6 +66,8 @@ class TaskBooks(Books):
             version.release()
 
     def assets_read(self, flag: int = 0) -> list[bytes]:
+        if not self._assets_read and Asset not in self._row_cache:
+            return []
         rows = self._assets_read.items()
         earlier = [asset for asset, row in rows if row is not None and (not flag or row.flags & flag)]
         return earlier + super().assets_read(flag)

@@ -5,11 +5,11 @@ They depend on the session's reader.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import fields, is_dataclass, replace
 from functools import cache
 from itertools import chain
-from typing import Any
+from typing import Any, cast
 
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.primitives.errors import P2PLedgerError
@@ -59,7 +59,7 @@ def identifiers_in(value: object) -> Iterator[bytes]:
         parts = chain.from_iterable(value.items())
     elif isinstance(value, (list, tuple)):
         parts = value
-    elif names := _field_names(type(value)):
+    elif names := _field_names(cast("Hashable", type(value))):
         parts = [getattr(value, name) for name in names]
     for part in parts:
         if not isinstance(part, (int, str)):  # Most parts of a long list are.
@@ -67,7 +67,7 @@ def identifiers_in(value: object) -> Iterator[bytes]:
 
 
 @cache
-def _field_names(kind: type) -> tuple[str, ...]:
+def _field_names(kind: type[Any]) -> tuple[str, ...]:
     return tuple(each.name for each in fields(kind)) if is_dataclass(kind) and not issubclass(kind, Names) else ()
 
 
