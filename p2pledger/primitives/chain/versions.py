@@ -240,6 +240,10 @@ class Gate(Enum):
     ONLY_MEMBERS_CALL = 10, "A registered party that is no member cannot call an application that is for members."
     CALLERS_STAY_OPEN = 10, "Where anyone may call, no vote sets `party_access` or closes the network."
 
+    COMPOSED_CALLS = 10, "A transaction can hold several calls of the application, and a draft or a request can too."
+    ROLES_AND_REVERSE_SCANS = 10, "An application's transaction can read its caller's roles, and scan in reverse."
+    EVENTS_OUTLAST_THEIR_BLOCK = 10, "An application's event is not displaced by later events of its own block."
+
     METERED_APPLICATIONS = (
         10,
         "A new version of an application counts its computation, and calls share a block's steps.",

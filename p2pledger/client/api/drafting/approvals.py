@@ -93,7 +93,8 @@ class ApprovalRequest:
     """An approval request, as it was when it was read. It has ``steps`` while it is waiting or approved.
 
     ``descriptions`` has each step in words. ``counts`` and ``totals`` cover the pending steps. After ``approve``,
-    ``refusals`` has the outcomes of the steps that the ledger refused, by number. ``key_names`` names the signers.
+    ``refusals`` has the outcomes of the steps that the ledger refused, by number, and ``outcomes`` those of the steps
+    that this call has executed. ``key_names`` names the signers.
     ``operations`` has those of the pending steps, and of the drafts that these post. A signature on a posted draft is
     replaced by that draft's operations.
     """
@@ -107,6 +108,7 @@ class ApprovalRequest:
     refusals: Mapping[int, Outcome] = field(default_factory=dict)
     key_names: Mapping[bytes, str] = field(default_factory=dict)
     operations: tuple[Operation, ...] = field(default=(), repr=False)
+    outcomes: Mapping[int, Outcome] = field(default_factory=dict, repr=False, compare=False)
 
     @property
     def id(self) -> bytes:
@@ -372,8 +374,8 @@ class ApprovalQueue:
             line = (await self.fetch_steps(line.id)).request
             if line.status not in ("approved", "executed"):  # Otherwise a colleague has approved it meanwhile.
                 outcome.check()
-        refusals = await self._execute(line, pending) if line.status == "approved" else {}
-        return replace(await self.get(line.id), refusals=refusals)
+        successes, refusals = await self._execute(line, pending) if line.status == "approved" else ({}, {})
+        return replace(await self.get(line.id), refusals=refusals, outcomes=successes)
 
     async def _confirm_new(self, by: bytes, steps: Sequence[ApprovalStepLine], describer: StepDescriber) -> None:
         """Look again for the repeats that were excluded at the request, since business has gone on meanwhile."""
@@ -387,9 +389,15 @@ class ApprovalQueue:
                     raise
                 confirm_risk(f"step {number} may repeat a deal: {error.why}", "Reject that step")
 
-    async def _execute(self, line: ApprovalLine, steps: Sequence[ApprovalStepLine]) -> dict[int, Outcome]:
-        """Execute steps, and repeat the refused ones while others succeed: one may deliver what another needs."""
+    async def _execute(
+        self, line: ApprovalLine, steps: Sequence[ApprovalStepLine]
+    ) -> tuple[dict[int, Outcome], dict[int, Outcome]]:
+        """Execute steps, and return the outcomes of the successful and of the refused ones.
+
+        The refused ones are repeated while others succeed: one may deliver what another needs.
+        """
         payer, keypairs = await self._payer_and_keys(line.by)
+        successes: dict[int, Outcome] = {}
         while True:
             refusals: dict[int, Outcome] = {}
             for start in range(0, len(steps), _EXECUTED_AT_ONCE):
@@ -399,10 +407,10 @@ class ApprovalQueue:
                     intents[step.number] = TransactionIntent(operations, payer, keypairs, "", b"")
                 await self.client.execute_intents(list(intents.values()), self._timeout_s)
                 for number, intent in intents.items():
-                    if intent.outcome is not None and intent.outcome.code not in (Reason.OK, Reason.APPROVAL_ENDED):
-                        refusals[number] = intent.outcome
+                    if intent.outcome is not None and intent.outcome.code != Reason.APPROVAL_ENDED:
+                        (successes if intent.outcome.ok else refusals)[number] = intent.outcome
             if len(refusals) in (0, len(steps)):
-                return refusals
+                return successes, refusals
             steps = [step for step in steps if step.number in refusals]
 
     async def reject(self, line: ApprovalLine, reason: str, steps: Sequence[int] = ()) -> None:

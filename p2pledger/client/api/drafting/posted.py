@@ -64,11 +64,15 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class PostedDraft:
-    """A draft on the ledger, as it was when it was read. ``operations`` is empty once it has ended."""
+    """A draft on the ledger, as it was when it was read. ``operations`` is empty once it has ended.
+
+    ``outcome`` is that of its transaction, in the result of the signature that has executed it.
+    """
 
     line: DraftLine
     operations: tuple[Operation, ...]
     names: Names = field(repr=False, compare=False)
+    outcome: Outcome | None = field(default=None, repr=False, compare=False)
 
     @property
     def id(self) -> bytes:
@@ -224,7 +228,8 @@ class PostedDrafts:
                 continue
             at = outcome.operation  # People count the operations of the draft.
             replace(outcome, operation=at - 1 if 0 < at < WHOLE_TRANSACTION else WHOLE_TRANSACTION).check()
-            break
+            execution = outcome if isinstance(operations[0], ExecuteDraft) else None
+            return replace(await self.get(identifier, has_sent=True), outcome=execution)
         return await self.get(identifier, has_sent=True)
 
     async def signature_draft(self, identifier: bytes, by: bytes, *, separate: bool = False) -> Draft:
