@@ -1,4 +1,4 @@
-"""A type checker accepts the Python examples of the documentation, and reports the mistakes in ``typed_calls.py``."""
+"""A type checker accepts the Python examples of the documentation, and reports the mistakes in ``typed_*.py``."""
 
 import os
 import re
@@ -43,9 +43,11 @@ def test_mypy_accepts_the_documentation_and_reports_mistakes(tmp_path):
         (tmp_path / f"{name}_{line}.py").write_text(program, "utf-8")
     programs = sorted(path.name for path in tmp_path.iterdir())
     assert len(programs) > 20
-    (tmp_path / "typed_calls.py").write_bytes(Path(__file__).with_name("typed_calls.py").read_bytes())
+    planted = "typed_calls.py", "typed_applications.py"
+    for name in planted:
+        (tmp_path / name).write_bytes(Path(__file__).with_name(name).read_bytes())
     cache = REPOSITORY / "build" / "installed-types"  # Shared with tests/source/test_moved.py.
-    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", cache, "typed_calls.py", *programs]
+    command = [sys.executable, "-m", "mypy", "--strict", "--cache-dir", cache, *planted, *programs]
     installed = {**os.environ, "PYTHONPATH": str(REPOSITORY)}
     done = subprocess.run(command, cwd=tmp_path, env=installed, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr

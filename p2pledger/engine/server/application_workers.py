@@ -111,9 +111,7 @@ class _Pool:
                 if (worker := self.idle.pop()).poll() is None:
                     return worker
                 _end_worker(worker)
-        import_path = os.pathsep.join(
-            str(Path(each).absolute()) for each in sys.path
-        )
+        import_path = os.pathsep.join(str(Path(each).absolute()) for each in sys.path)
         worker = start_child(module_command(__name__), env=os.environ | {"PYTHONPATH": import_path})
         release_after_fork(worker.stdout)
         return worker

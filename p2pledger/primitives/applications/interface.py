@@ -252,7 +252,7 @@ def _describe(
         hints = annotations_of(function, include_extras=is_metered)
     except Exception as error:
         raise _bad_method(kind, name, f"its annotations cannot be read: {error}") from None
-    if len(declared) < 2 or is_basic(annotations_of(function).get(declared[1].name)):
+    if len(declared) < 2 or _is_value(annotations_of(function).get(declared[1].name), is_metered=is_metered):
         raise _bad_method(kind, name, "its first parameters must be self and ctx")
     if name == "migrate" and [each.name for each in declared[2:]] == ["after"]:
         return MethodLine(name, marked, (MethodParameter("after", "", is_required=True),), ""), {}
@@ -277,6 +277,14 @@ def _describe(
         parameters.append(MethodParameter(each.name, types[each.name].text, each.default is each.empty))
     summary = (inspect.getdoc(function) or "").partition("\n")[0]
     return MethodLine(name, marked, tuple(parameters), summary), types
+
+
+def _is_value(annotation: object, *, is_metered: bool) -> bool:
+    """Return whether the parameter in the place of ``ctx`` is annotated as an argument."""
+    try:
+        return type_of(annotation) is not ANY if is_metered else is_basic(annotation)
+    except TypeError:
+        return False
 
 
 def _bad_method(kind: type, name: str, why: str, hint: str = "") -> InvalidInput:

@@ -7,6 +7,7 @@ from decimal import Decimal
 from typing import Any
 
 from p2pledger.primitives.applications.annotations import Dialect, parse_type
+from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, LimitExceeded, Meter
 from p2pledger.primitives.applications.value_types import Convert, TypeMismatch
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput
@@ -42,6 +43,17 @@ def check_arguments(
         unknown = next(name for name in arguments if name not in checked)
         raise BadArguments(f"there is no parameter {unknown if type(unknown) is str else 'with a binary name'}")
     return checked
+
+
+def check_arguments_within(steps: int, parameters: Sequence[MethodParameter], arguments: object) -> dict[str, Any]:
+    """Like ``check_arguments``, with a limit on the work. One byte of a caller can stand for a whole record."""
+    token = ACTIVE_METER.set(Meter(steps))
+    try:
+        return check_arguments(parameters, arguments)
+    except LimitExceeded:
+        raise BadArguments("the arguments have too many items") from None
+    finally:
+        ACTIVE_METER.reset(token)
 
 
 def parse_payments(pay: object, decimals: Mapping[bytes, int]) -> dict[str, int]:

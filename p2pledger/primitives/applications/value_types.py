@@ -72,7 +72,7 @@ class ValueType:
     is_plain = True
     """Whether a value is its own plain form."""
     exact: type | None = None
-    """A class whose instances are all valid and plain. Testing for it saves a call."""
+    """A class whose instances are plain, and valid if they can be encoded. Testing for it saves a call."""
 
     def to_plain(self, value: Any, convert: Convert = None) -> Any:
         """Return the plain form of a value, which may be plain already."""
@@ -116,7 +116,7 @@ class Scalar(ValueType):
 
     def __init__(self, kind: type, normalise: Callable[[Any], object] | None = None) -> None:
         self.kind, self.text, self._normalise = kind, kind.__name__, normalise
-        self.exact = None if normalise else kind
+        self.exact = None if normalise and kind is not int else kind
 
     def to_plain(self, value: Any, convert: Convert = None) -> Any:
         if type(value) is not self.kind:
@@ -322,25 +322,30 @@ class Record(ValueType):
         self.fields, self.optional, self.parts, self.source = fields, optional, tuple(fields.values()), source
         self.name = "" if kind is None else kind.__name__
         self._class = None if kind is None or is_typed_dict(kind) else kind
+        self._checks = tuple((name, each.exact, each) for name, each in fields.items())
+        self.has_class = self._class is not None
         self._retired = frozenset(getattr(kind, "__retired__", ()))
         self._required = tuple(name for name in fields if name not in optional)
         is_model = source is not None and source.applies_constraints
+        self._writing_steps = CONVERSION_STEPS + _ITEM_STEPS * len(fields)
         self._reading_steps = (_MODEL_STEPS if is_model else CONVERSION_STEPS) + _ITEM_STEPS * len(fields)
         texts = {name: f"NotRequired[{each.text}]" if name in optional else each.text for name, each in fields.items()}
         self.text = f"{{{', '.join(f'{_name_text(name)}: {text}' for name, text in texts.items())}}}"
 
     def to_plain(self, value: Any, convert: Convert = None) -> Any:
-        is_own = type(value) is self._class
-        given = {name: getattr(value, name) for name in self.fields} if is_own else self._fields_of(value)
-        _spend(len(given))
+        if type(value) is not self._class:
+            return self._other_to_plain(value, convert)
+        if (meter := active_meter()) is not None:
+            meter.spend(self._writing_steps)
         plain = {}
-        for name, each in given.items():
-            wanted = self.fields[name]
-            try:
-                plain[name] = each if type(each) is wanted.exact else wanted.to_plain(each, convert)
-            except TypeMismatch as mismatch:
-                raise mismatch.within(name, wanted) from None
+        for name, exact, wanted in self._checks:
+            each = getattr(value, name)
+            plain[name] = each if type(each) is exact else _field_to_plain(name, wanted, each, convert)
         return plain
+
+    def _other_to_plain(self, value: Any, convert: Convert) -> dict[str, Any]:
+        _spend(len(given := self._fields_of(value)))
+        return {name: _field_to_plain(name, self.fields[name], each, convert) for name, each in given.items()}
 
     def _fields_of(self, value: Any) -> Mapping[str, Any]:
         """Return the fields of a dict or of another class's record, if their names are right."""
@@ -367,11 +372,11 @@ class Record(ValueType):
         if (meter := active_meter()) is not None:
             meter.spend(self._reading_steps)
         values = {}
-        for name, wanted in self.fields.items():
+        for name, exact, wanted in self._checks:
             if name not in plain:
                 if name not in self.optional:
                     raise TypeMismatch("is missing").within(name, wanted)
-            elif type(each := plain[name]) is wanted.exact:
+            elif type(each := plain[name]) is exact:
                 values[name] = each
             else:
                 try:
@@ -398,6 +403,13 @@ class Record(ValueType):
             if type(name := invalid_field(error)) is str and name in self.fields:
                 raise TypeMismatch("is not valid").within(name, self.fields[name]) from None
             raise TypeMismatch(f"is not a valid {self.name}") from None
+
+
+def _field_to_plain(name: str, wanted: ValueType, value: object, convert: Convert) -> object:
+    try:
+        return wanted.to_plain(value, convert)
+    except TypeMismatch as mismatch:
+        raise mismatch.within(name, wanted) from None
 
 
 def _name_text(name: str) -> str:

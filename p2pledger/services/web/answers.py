@@ -89,6 +89,12 @@ class Answers:
             return Response(None, 304, headers)
         return Response(body, 200, headers, "application/json")
 
+    async def read_state(
+        self, resource: Resource, request: Request, token: Token | None, do: Callable[[ReadContext], Any]
+    ) -> Any:
+        """Call a function with the context in which this request would read a resource."""
+        return await _Reader(self, resource, request, token).read_state(do)
+
     async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Run a handler that does more than read, and return its response."""
         given, body, reader = parameters_of(request), await request.body(), _Reader(self, resource, request, token)

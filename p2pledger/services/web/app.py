@@ -18,6 +18,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.applications.interface import Method
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web import (
     applications,
@@ -48,6 +49,7 @@ from p2pledger.services.web import (
     votes,
 )
 from p2pledger.services.web.answers import Answers, marked
+from p2pledger.services.web.application_openapi import public_methods, with_methods
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.extensions import declared_script
 from p2pledger.services.web.guard import API, Guard, Reach
@@ -127,8 +129,18 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
 
     description = described(RESOURCES)
 
+    async def methods_for(request: Request) -> list[Method]:
+        """Return the application's methods. A closed network shows them only with a token."""
+        if not shelf.has_application or ((token := token_of(request)) is None and shelf.members_only):
+            return []
+        listing, guest = next(one for one in RESOURCES if one.path == "/application"), answers.guests.party_of(token)
+        async with answers.guests.track_request(guest, listing) if guest else nullcontext():
+            methods: list[Method] = await answers.read_state(listing, request, token, public_methods)
+            return methods
+
     async def openapi(request: Request) -> Response:
-        return JSONResponse({**description, "servers": [{"url": request.scope["root_path"].removesuffix(API) or "/"}]})
+        document = with_methods(description, methods) if (methods := await methods_for(request)) else description
+        return JSONResponse({**document, "servers": [{"url": request.scope["root_path"].removesuffix(API) or "/"}]})
 
     async def stream(request: Request) -> Response:
         client = reach.client_of(request.headers, request.client.host if request.client else "")

@@ -40,7 +40,7 @@ class Shelf:
         """Open a node's files. Raises StorageFailed ``no_index`` if the node has not created its index."""
         self.config, self._genesis = load_config(directory), load_genesis(directory)
         allow_installed(directory, self._genesis)
-        self.network_id = self._genesis.network_id
+        self.network_id, self.has_application = self._genesis.network_id, self._genesis.application is not None
         self._node_key = load_keypair(directory).public_key
         self.members_only = members_only
         self._restoring, self._chain_file = self.config.directory / "restoring", self.config.directory / CHAIN_FILE

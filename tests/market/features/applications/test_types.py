@@ -13,11 +13,13 @@ from p2pledger import BadConfiguration, InvalidInput, P2PLedgerError, Refused
 from p2pledger.application import Account, Rejected
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.reasons import Reason
 from p2pledger.validation import Sandbox
 from tests.market.features.applications.files import write
 from tests.market.features.applications.grain.models import Grade, Lodged, Lot, Place, Stage
 from tests.market.features.applications.grain.silo import Silo
+from tests.market.features.applications.test_metering import enact
 
 ALICE, BOB = Account.of_member("alice"), Account.of_member("bob")
 PLAIN = {"serial": "L1", "tonnes": Decimal("2.5"), "harvested": date(2026, 8, 1)}
@@ -309,12 +311,18 @@ class App(Application):
         old = COWS.get(ctx, name)
         COWS.put(ctx, name, replace(old, kilos=kilos))
         return old
+
+    @transaction
+    def sell_all(self, ctx: Context) -> dict[str, Decimal]:
+        return {name: COWS.delete(ctx, name) or cow.kilos for name, cow in COWS.scan(ctx)}
 """
 
 
 def test_a_table_reads_older_rows_and_drops_only_retired_fields(start, tmp_path):
-    sandbox = start(FIRST)
-    sandbox.call("put", by="alice", name="Rosa")
+    sandbox = start(FIRST, rules=9, overrides={"epoch_blocks": 10})
+    for name in "Rosa", (longest := "R" * 73):
+        sandbox.call("put", by="alice", name=name)
+    enact(sandbox, ActivateRules(10))
     forgetful = sandbox.copy()
     with pytest.raises(P2PLedgerError, match="the stored cow has the field brand, which Cow lacks"):
         forgetful.upgrade_application(write(tmp_path / "second.py", IMPORTS + SECOND.format(retired="")))
@@ -328,6 +336,9 @@ def test_a_table_reads_older_rows_and_drops_only_retired_fields(start, tmp_path)
         "born": None,
     }
     assert sandbox.call("weigh", by="alice", name="Rosa", kilos=1).value["kilos"] == Decimal("612.5")
+    assert sandbox.call("weigh", by="alice", name=longest, kilos=1).value["kilos"] == 600
+    assert sandbox.call("sell_all", by="alice").value == {longest: 1, "Rosa": 1}
+    assert sandbox.call("sell_all", by="alice").value == {}
 
 
 def test_rules_version_9_keeps_its_values_and_keys(start, tmp_path):
@@ -345,6 +356,35 @@ def test_rules_version_9_keeps_its_values_and_keys(start, tmp_path):
     sandbox.call("take", by="alice", number=1)
     with pytest.raises(BadConfiguration, match="need rules version 10"):
         start(second, rules=9)
+
+
+def test_a_decorated_method_takes_a_model_with_a_time_in_both_processes(tmp_path):
+    body = """
+class Visit(BaseModel, frozen=True):
+    time: datetime
+
+def only(name):
+    def decorate(method):
+        @functools.wraps(method)
+        def checked(self, ctx, *given, **named):
+            if ctx.sender != Account.of_member(name):
+                raise Reject("not_allowed")
+            return method(self, ctx, *given, **named)
+        return checked
+    return decorate
+
+class App(Application):
+    @transaction
+    @only("alice")
+    def note(self, ctx: Context, visit: Visit) -> datetime:
+        assert isinstance(visit.time, datetime)
+        return visit.time
+"""
+    sandbox = Sandbox(["alice", "bob"], application=write(tmp_path / "a.py", IMPORTS + PYDANTIC + body))
+    visit = {"time": "2027-03-01T09:30:00+01:00"}
+    assert sandbox.call("note", by="alice", visit=visit).value == datetime(2027, 3, 1, 8, 30, tzinfo=UTC)
+    with pytest.raises(Rejected, match="not_allowed"):
+        sandbox.call("note", by="bob", visit=visit)
 
 
 def test_a_proxy_refuses_what_is_no_call(silo):

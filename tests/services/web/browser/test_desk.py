@@ -291,9 +291,7 @@ def test_a_clerk_is_asked_before_she_requests_what_a_colleague_has(closed, offic
         desk.ben.sign()
         for answer, count in (False, 1), (True, 2):
             desk.ann.queue("open", 1)
-            desk.ann.run(
-                "const [yes] = arguments; window.confirm = (text) => (window.asked = text, yes)", answer
-            )
+            desk.ann.run("const [yes] = arguments; window.confirm = (text) => (window.asked = text, yes)", answer)
             desk.ann.review("hold")
             desk.ann.sign()
             assert "An equal step is waiting" in desk.ann.run("return window.asked")
