@@ -314,7 +314,7 @@ class App(Application):
 
     @transaction
     def sell_all(self, ctx: Context) -> dict[str, Decimal]:
-        return {name: COWS.delete(ctx, name) or cow.kilos for name, cow in COWS.scan(ctx)}
+        return {{name: COWS.delete(ctx, name) or cow.kilos for name, cow in COWS.scan(ctx)}}
 """
 
 
