@@ -7,6 +7,7 @@ from types import GenericAlias, ModuleType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, overload
 
 from p2pledger.primitives.applications.annotations import type_of
+from p2pledger.primitives.applications.isolation import ledger_entry
 from p2pledger.primitives.applications.keys import KeyPart
 from p2pledger.primitives.applications.value_types import (
     Nullable,
@@ -91,6 +92,7 @@ class Table(Generic[_KeyT, _RowT]):
         """Return whether there is a row under a key."""
         return self.key(key) in ctx.store
 
+    @ledger_entry  # It runs no constructor, and the ledger's code is faster than the application's.
     def put(self, ctx: Context, key: _KeyT, row: _RowT) -> None:
         """Write a row."""
         try:
