@@ -135,3 +135,28 @@ def test_an_imported_trade_that_is_not_due_names_its_calendar(cluster, p2pledger
     assert (refused.code, "Give EAST in a column calendar" in refused.talk + refused.data) == (2, True)
     file.write_text(f"{header}{row}EAST\n")
     assert p2pledger("import", file, "-d", cluster.directory).code == 0
+
+
+def side(by, counterparty, **more):
+    legs = f"broker-1,broker-2,{SHARE},10; broker-2,broker-1,{CASH},100"
+    days = {"trade_day": "2031-03-04", "settle_day": "2031-03-06"}
+    return {"by": by, "counterparty": counterparty, "legs": legs, **days, **more}
+
+
+@pytest.mark.parametrize("references", [{}, {"reference": "T-1"}])
+def test_a_side_matches_one_with_an_own_reference(cluster, p2pledger, references):
+    ledger = cluster.ledger()
+    made = ledger.do("instruct", **side("broker-1", "broker-2", **references)).check().made
+    ledger.do("instruct", **side("broker-2", "broker-1", own_reference="B-1", **references)).check()
+    found = ledger.client.instruction(bytes.fromhex(made)).statement
+    assert (found.calendar, found.line.matching) == ("EAST", "matched")
+    assert ledger.operation("instruct", **side("broker-1", "broker-3", **references)).calendar == "EAST"
+    assert ledger.operation("instruct", **side("broker-1", "broker-3", **references), calendar="").calendar == ""
+
+
+@pytest.mark.parametrize("calendar", ["", "EAST"])
+def test_the_default_calendar_hides_no_earlier_entry(cluster, calendar):
+    ledger, terms = cluster.ledger(), side("broker-1", "broker-2", reference="T-1")
+    ledger.do("instruct", **terms, calendar=calendar, salt="7" * 32).check()
+    with pytest.raises(InvalidInput, match="was entered before"):
+        ledger.do("instruct", **terms)

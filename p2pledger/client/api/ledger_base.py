@@ -31,7 +31,13 @@ from p2pledger.client.api.preparing.fast_path import (
     named_signers,
 )
 from p2pledger.client.api.preparing.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
-from p2pledger.client.api.preparing.own_sides import SideDefaults, names_booking, parse_with_defaults, warn_of_rivals
+from p2pledger.client.api.preparing.own_sides import (
+    WITH_MARKET_DEFAULTS,
+    SideDefaults,
+    names_booking,
+    parse_with_defaults,
+    warn_of_rivals,
+)
 from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.preparing.places import require_one_place
 from p2pledger.client.api.preparing.references import (
@@ -514,7 +520,7 @@ class LedgerBase:
             operation = try_parse_operation(name, plain, names, echo, salt) or parse_with_defaults(
                 name, plain, lambda fields: parse_operation(name, fields, replace(names, echo=echo), salt)
             )
-        if plan.name == "instruct":
+        if plan.name in WITH_MARKET_DEFAULTS:
             return await SideDefaults().apply(self.client, operation, plain)
         if isinstance(operation, Open):
             from p2pledger.client.api.checks.new_keys import (

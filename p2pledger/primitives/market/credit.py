@@ -97,7 +97,9 @@ class CommitUnits(Operation):
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar whose midnight ends the day. Omit it for UTC."""
+    """The calendar whose midnight ends the day. Empty for UTC. Commands and the library default to the calendar
+    of the asset's register.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +119,9 @@ class ReserveUnits(Operation):
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar whose midnight ends the day. Omit it for UTC."""
+    """The calendar whose midnight ends the day. Empty for UTC. Commands and the library default to the calendar
+    of the asset's register.
+    """
 
 
 @dataclass(frozen=True, slots=True)

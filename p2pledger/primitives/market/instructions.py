@@ -122,8 +122,8 @@ class Instruct(Operation):
     settle_day: Day
     """The intended settlement date."""
     calendar: Annotated[str, within(0, 16)]
-    """The market's calendar. Without one, every UTC day is a business day and has no cut-off. With an own reference,
-    commands and the library default to the calendar of the security's register.
+    """The market's calendar. With an empty one, every UTC day is a business day and has no cut-off. Commands and
+    the library default to the calendar of the security's register.
     """
     tolerance: Annotated[Amount, in_smallest_units(of="legs")]
     """How far a cash amount of the counterparty may differ and still match. The smaller of both tolerances applies."""

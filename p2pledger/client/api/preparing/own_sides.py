@@ -20,11 +20,14 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.primitives.market.calendars import CashTolerance
+    from p2pledger.primitives.market.credit import CommitUnits
     from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
     from p2pledger.primitives.responses.matching import DefaultCalendar, InstructionEntry, OwnSides, SideStatus
     from p2pledger.primitives.schema.schemas import Operation
 
 PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
+WITH_MARKET_DEFAULTS: Final = ("instruct", "commit_units", "reserve_units")
+"""The operations that ``SideDefaults`` completes."""
 _RIVALS_AT_ONCE: Final = 256
 
 
@@ -46,7 +49,7 @@ def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation
 
 @dataclass
 class SideDefaults:
-    """Completes sides with their markets' settings, and reads each setting once."""
+    """Completes instructions and credit positions with their markets' settings, and reads each setting once."""
 
     _assets: dict[bytes, DefaultCalendar] = field(default_factory=dict)
     _tolerances: dict[str, list[CashTolerance]] = field(default_factory=lambda: {"": []})
@@ -54,7 +57,13 @@ class SideDefaults:
 
     async def read_entries(self, client: Queries, parsed: Iterable[tuple[Operation, Mapping[str, Any]]]) -> None:
         """Read for many instructions at once what ``apply`` would read of their earlier entries."""
-        if instructions := [cast("Instruct", operation) for operation, fields in parsed if _has_entries(fields)]:
+        instructions = [
+            cast("Instruct", each)
+            for operation, fields in parsed
+            if _has_entries(fields)
+            for each in dict.fromkeys((operation, await self.with_calendar(client, operation, fields)))
+        ]
+        if instructions:
             from p2pledger.client.api.checks.repeats import fetch_entries
 
             self._entries = dict(zip(instructions, await fetch_entries(client, instructions), strict=True))
@@ -65,17 +74,33 @@ class SideDefaults:
         entry = self._entries.pop(instruction, None) or (await fetch_entries(client, [instruction]))[0]
         return await as_next_entry(client, instruction, entry)
 
+    async def with_calendar(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
+        """Return an instruction or a credit position with its register's calendar, unless its fields name one."""
+        kind = type(operation).__name__
+        if fields.get("calendar") is not None:
+            return operation
+        if kind in ("CommitUnits", "ReserveUnits"):
+            position = cast("CommitUnits", operation)
+            return replace(position, calendar=(await self._read_asset(client, position.asset)).name)
+        for leg in cast("Instruct", operation).legs if kind == "Instruct" else ():
+            if (found := await self._read_asset(client, leg.asset)).is_security:
+                return replace(operation, calendar=found.name) if found.name else operation
+        return operation
+
     async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
-        """Return an operation with the calendar and tolerance that its fields omit, if it has an own reference.
+        """Return an operation with the calendar that its fields omit, and also the tolerance if it has an own reference.
 
         An instruction with only a common reference gets the salt of its next entry. Raises InvalidInput
         ``identifier_used``.
         """
         require_one_place(operation)
         if type(operation).__name__ == "Instruct" and _has_entries(fields):
-            return await self._as_next_entry(client, cast("Instruct", operation))
+            dated = await self.with_calendar(client, operation, fields)
+            if dated != operation:  # An import or an older client may have entered it without a calendar.
+                await self._as_next_entry(client, cast("Instruct", operation))
+            return await self._as_next_entry(client, cast("Instruct", dated))
         if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):
-            return operation
+            return await self.with_calendar(client, operation, fields)
         from p2pledger.primitives.market.instructions import Instruct, Origin
         from p2pledger.primitives.market.sides import build_side
 
