@@ -15,15 +15,15 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.application_upgrades import wait_for_upgrade
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.cluster.voting import open_voters
-from p2pledger.engine.directory.application_libraries import require_libraries
 from p2pledger.engine.directory.applications import (
     allow_installed,
     find_installed,
     install_application,
     require_application,
+    require_proposable,
 )
 from p2pledger.engine.directory.config import GENESIS_FILE
-from p2pledger.primitives.applications.code import ApplicationCode, allow_code, require_votable
+from p2pledger.primitives.applications.code import ApplicationCode, allow_code
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.changes import UpgradeApplication
@@ -83,8 +83,7 @@ async def upgrade_by_vote(
 ) -> int:
     """Install a version, vote for it, and return the height at which it has taken effect."""
     require_application(nodes.consortium.genesis)
-    require_votable(code)
-    require_libraries(code)
+    require_proposable(code)
     await trio.to_thread.run_sync(install_on_nodes, nodes.directory, code)
     change = UpgradeApplication(code.name, code.digest)
     async with open_voters(nodes, connect) as (ledger, voters):

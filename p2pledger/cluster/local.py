@@ -254,6 +254,7 @@ class Cluster:
         if fresh:
             self._members = self._members or (() if self._has_market else _DEFAULT_MEMBERS)
             kept = [plan.register for plan in self._members] + [*DEPOSITORIES, BANK] * self._has_market
+            rules = NEWEST_RULES if self._rules is None else self._rules
             consortium = Consortium.make(
                 self._validators or 4,
                 seed=self._seed,
@@ -263,10 +264,10 @@ class Cluster:
                 profile=self._profile,
                 engine=self._engine,
                 name=self._code.name if self._code and self._name == NETWORK_NAME else self._name,
-                rules=NEWEST_RULES if self._rules is None else self._rules,
+                rules=rules,
                 overrides=self._overrides,
                 time_ms=self._start_ms,
-                application=genesis_entry(self._code, self._callers) if self._code else None,
+                application=genesis_entry(self._code, self._callers, rules) if self._code else None,
                 has_market=self._has_market,
             )
             self._check_network(network, consortium)

@@ -38,6 +38,7 @@ from p2pledger.engine.directory.applications import (
     allow_applications,
     genesis_entry,
     read_application,
+    require_proposable,
 )
 from p2pledger.engine.directory.applications import require_application as require_genesis_application
 from p2pledger.engine.ledger.books import Books
@@ -56,7 +57,6 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.market.rule import Refused as RuleRefused
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.applications.calls import Call, ValueT
-from p2pledger.primitives.applications.code import require_votable
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.retired_rules import refuse_founding
@@ -140,7 +140,7 @@ class Sandbox(Chain):
             parameters=Parameters().with_overrides(overrides or {}),
             exact_parameters=True,
             rules=convert_integer(rules),
-            application=genesis_entry(code, callers) if code else None,
+            application=genesis_entry(code, callers, convert_integer(rules)) if code else None,
         )
         refuse_founding(genesis.check().rules)
         super().__init__(genesis, node_key, application=code)
@@ -353,7 +353,7 @@ class Sandbox(Chain):
         """
         require_genesis_application(self.genesis)  # Before the file is executed.
         code = read_application(application)
-        require_votable(code)
+        require_proposable(code)
         allow_applications(self.genesis, code)
         if self._twin is not None:
             self._twin.allow(code)

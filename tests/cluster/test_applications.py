@@ -25,8 +25,10 @@ from tests.services.web.conftest import keypair
 pytestmark = pytest.mark.slow
 
 FRAGILE = """
-import os, threading
+import logging
 from p2pledger.application import Application, Context, query, transaction
+
+os, threading, exhausted = logging.os, logging.threading, MemoryError  # Nothing guards the inside of a library.
 
 class Fragile(Application):
     replaces = "{replaces}"
@@ -113,7 +115,7 @@ async def test_any_key_calls_an_open_application_and_pays_decimal_amounts():
 
 def test_a_replacement_restarts_a_network_that_a_call_has_stopped(tmp_path):
     # The trial passes, since it does not see the first of the two calls.
-    first = fragile(tmp_path / "first.py", "if ctx.store.get('count') == 1: raise MemoryError")
+    first = fragile(tmp_path / "first.py", "if ctx.store.get('count') == 1: raise exhausted")
     directory = tmp_path / "cluster"
     with sync.Cluster(2, application=first, directory=directory) as cluster:
         alice, client = bytes(Account.of_member("alice")), cluster.ledger("alice").client

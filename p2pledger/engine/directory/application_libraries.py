@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from p2pledger.engine.directory.application_effects import require_no_effects
 from p2pledger.engine.directory.application_sources import PROVIDED_MODULES
 from p2pledger.primitives.applications.code import ApplicationCode
-from p2pledger.primitives.applications.packages import Package, imported_names, is_package, module_name_of
+from p2pledger.primitives.applications.packages import files_of, outside_imports
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -36,14 +36,21 @@ def require_libraries(code: ApplicationCode) -> None:
         raise BadConfiguration(fault, hint=LIBRARY_HINT, code="application_libraries")
 
 
+def require_deployable(code: ApplicationCode) -> None:
+    """Like ``require_stated_imports``, for a sandbox or a local cluster.
+
+    A class in a file of tests is exempt, since the tests around it use files and libraries, and no node runs them.
+    """
+    if not any(name.partition(".")[0] == "pytest" for name in outside_imports(code.source)):
+        require_stated_imports(code)
+
+
 def require_stated_imports(code: ApplicationCode) -> None:
     """Raise InvalidInput ``bad_application`` if a version uses code or input that no hash or version fixes."""
-    files = Package.decode(code.source).files if is_package(code.source) else {"": code.source}
-    imported = {name.partition(".")[0] for path, source in files.items() for name in imported_names(source, path)}
-    imported -= {module_name_of(path).partition(".")[0] for path in files}
+    imported = {name.partition(".")[0] for name in outside_imports(code.source)}
     if dynamic := sorted(imported & _DYNAMIC_IMPORTERS):
         raise _unfixed_import(code, dynamic[0], "it loads code that the hash does not cover", "Use import statements")
-    require_no_effects(files, code.path)
+    require_no_effects(files_of(code.source), code.path)
     if not (outside := sorted(imported - PROVIDED_MODULES)):
         return
     from importlib import metadata  # Importing it takes long, and most applications use no library.

@@ -16,13 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from p2pledger.engine.directory.application_libraries import require_libraries
+from p2pledger.engine.directory.application_libraries import require_deployable, require_libraries
 from p2pledger.engine.directory.application_sources import collect_source, read_source
 from p2pledger.engine.storage.files import write_durably
-from p2pledger.primitives.applications.code import ApplicationCode, allow_code, allow_finder, load_code
+from p2pledger.primitives.applications.code import ApplicationCode, allow_code, allow_finder, load_code, require_votable
 from p2pledger.primitives.applications.interface import Application
 from p2pledger.primitives.applications.packages import digest_of_source, is_package
 from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.responses.releases import MAX_REPORTED_APPLICATIONS
 
@@ -71,10 +72,19 @@ def _read_file(path: Path, name: str) -> ApplicationCode:
     return load_code(source, name, str(entry))
 
 
-def genesis_entry(code: ApplicationCode, callers: str = "") -> GenesisApplication:
+def genesis_entry(code: ApplicationCode, callers: str = "", rules: int = NEWEST_RULES) -> GenesisApplication:
     """Return the entry by which a genesis names this code. ``callers`` is members, the default, or anyone."""
     require_libraries(code)
+    if Gate.METERED_APPLICATIONS.applies(rules):
+        require_deployable(code)
     return GenesisApplication(code.name, code.digest, callers or "members")
+
+
+def require_proposable(code: ApplicationCode) -> None:
+    """Raise InvalidInput or BadConfiguration for a version that a sandbox or a local cluster may not propose."""
+    require_votable(code)
+    require_libraries(code)
+    require_deployable(code)
 
 
 def allow_applications(genesis: Genesis, given: Applications) -> None:

@@ -16,6 +16,7 @@ from typing import Final
 
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Application, Method, methods_of
 from p2pledger.primitives.applications.metering.meter import LOADING, Sealed
+from p2pledger.primitives.applications.metering.models import find_model_fault
 from p2pledger.primitives.applications.metering.sealing import seal
 from p2pledger.primitives.applications.modules import Modules
 from p2pledger.primitives.applications.packages import digest_of_source, outside_imports
@@ -24,7 +25,8 @@ from p2pledger.primitives.errors import InvalidInput, NodeStopped
 _REQUIREMENT: Final = re.compile(r"[A-Za-z0-9._-]+==[A-Za-z0-9.!+_-]+")
 _COUNTED_IMPORT: Final = re.compile(
     r"(__future__|abc|base64|bisect|collections|contextlib|copy|dataclasses|datetime|decimal|enum|fractions|functools"
-    r"|hashlib|heapq|itertools|json|math|operator|p2pledger\.application|random|re|string|types|typing|uuid)(\..*)?"
+    r"|hashlib|heapq|itertools|json|math|operator|p2pledger\.application|random|re|string|types|typing|uuid"
+    r"|annotated_types|pydantic|typing_extensions)(\..*)?"
 )
 """The modules whose work follows from their arguments, or has a price in ``metering/``."""
 
@@ -36,8 +38,8 @@ class ApplicationCode:
     ``replaces`` is the hash of the version that it stands in for, if any. ``requirements`` are the libraries that its
     modules state, as NAME==VERSION. ``sealed`` is None if the code was loaded without metering, as a version needs that
     was installed under rules version 9. Only such a version may have a ``metering_fault``, which says why its modules
-    cannot be loaded with metering. ``counts_all_work`` is true if it is metered and imports no library, so that its
-    steps limit its time.
+    cannot be loaded with metering. ``counts_all_work`` is true if it is metered and imports only priced modules, so
+    that its steps limit its time.
     """
 
     name: str
@@ -100,6 +102,9 @@ def _load_class(source: bytes, name: str, path: str, *, is_metered: bool) -> App
     methods, replaces = methods_of(kind, loaded.arithmetic), bytes.fromhex(kind.replaces)
     instance, requirements = kind(), _requirements(modules, path)
     sealed = seal(modules, instance) if is_metered else None
+    for variable, value in (sealed or {}).values():
+        if fault := find_model_fault(value):
+            raise InvalidInput(f"{variable} {fault}", where=path, code="bad_application")
     counts_all_work = is_metered and all(map(_COUNTED_IMPORT.fullmatch, outside_imports(source)))
     return ApplicationCode(
         name, digest, path, source, instance, methods, modules, replaces, requirements, sealed, counts_all_work

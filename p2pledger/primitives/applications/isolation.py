@@ -28,6 +28,7 @@ from collections.abc import Callable, Sequence
 from types import FrameType, ModuleType
 from typing import Any, Final, ParamSpec, TypeVar
 
+from p2pledger.primitives.applications.effects import FILES, StandIn, hide_effects
 from p2pledger.primitives.applications.metering.guards import GUARDS
 from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter
 from p2pledger.primitives.applications.metering.rewriting import add_guards
@@ -175,7 +176,10 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
             node.body = ast.BoolOp(ast.Or(), [_call_of(_DEPTH_GUARD), node.body])
     code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
     guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error, "print": print_safely, **GUARDS}
-    vars(module)["__builtins__"] = vars(builtins) | {"__import__": functools.partial(_import, import_own)} | guards
+    if is_metered:
+        guards["open"] = StandIn("open", FILES)
+    importer = functools.partial(_import, import_own, is_metered)
+    vars(module)["__builtins__"] = vars(builtins) | {"__import__": importer} | guards
     vars(module)[_VERSION_MARK] = module.__name__.partition(".")[0]
     exec(code, vars(module))
 
@@ -200,13 +204,21 @@ def _record_memory_error() -> None:
 
 
 def _import(
-    import_own: OwnImporter, name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0
+    import_own: OwnImporter,
+    is_metered: bool,
+    name: str,
+    globals: Any = None,
+    locals: Any = None,
+    fromlist: Any = (),
+    level: int = 0,
 ) -> ModuleType:
     if own := import_own(name, fromlist or (), level):
         return own
     with decimal.localcontext():  # A package may set the context, but only in the process that first imports it.
         module = builtins.__import__(name, globals, locals, fromlist, level)
-    return _FUNCTOOLS if module is functools else module
+    if module is functools:
+        return _FUNCTOOLS
+    return hide_effects(module, name if fromlist else name.partition(".")[0]) if is_metered else module
 
 
 def _lru_cache(maxsize: Any = 128, typed: bool = False) -> Any:

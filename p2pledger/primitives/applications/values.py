@@ -23,7 +23,6 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger.primitives.applications.metering.meter import Meter
-from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.read_only import ReadOnlyDict, ReadOnlyList
 from p2pledger.primitives.applications.records import fields_of_record
 from p2pledger.primitives.applications.scalars import (
@@ -50,7 +49,7 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 def encode_value(value: object, meter: Meter | None = None) -> bytes:
     """Return a value's bytes. Raises TypeError or ValueError for one that an application cannot keep.
 
-    ``meter`` pays for the conversions, and for the contents of records, which ``reading_steps`` does not see.
+    ``meter`` pays for the conversions.
     """
     packed: bytes = msgpack.Packer(buf_size=256).pack(_to_packable(value, MAX_DEPTH, _convert, meter))
     return packed
@@ -97,8 +96,6 @@ def _convert(value: Any, depth: int, meter: Meter | None) -> object:
     if extension := _extension_of(value):
         return tuple.__new__(msgpack.ExtType, extension)
     if (fields := fields_of_record(value)) is not None:
-        if meter is not None:
-            meter.spend(reading_steps(fields, meter.left))
         value = fields
     if isinstance(value, dict):
         _require_depth(depth)

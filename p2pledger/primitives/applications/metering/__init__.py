@@ -7,7 +7,8 @@
     patterns.py     the steps of a regular expression
     sizes.py        the steps for reading or copying a value
     sets.py         sets that have one order in every process
-    addresses.py    the values whose text shows an address in memory
+    addresses.py    refuses a text that shows an address in memory
+    models.py       finds the pydantic models that have a set, or a pattern of unlimited time
     sealing.py      finds the objects that outlive a call, which no call may change
 
 Steps follow from the source and the values alone. No instruction, frame or allocation is counted, so they are the same

@@ -1,25 +1,35 @@
-"""Refuses to turn a value into text that shows its address in memory, which differs between validators."""
+"""Refuses a text that shows an address in memory, which differs between validators."""
 
 from __future__ import annotations
 
-import hashlib
-from functools import partial
-from types import BuiltinMethodType, CoroutineType, FunctionType, GeneratorType, MethodType
-from typing import Any, Final
+import re
+from typing import Final
 
-_SHOWING_ADDRESSES: Final = frozenset(
-    {BuiltinMethodType, CoroutineType, FunctionType, GeneratorType, MethodType, memoryview, partial}
-    | {type(hashlib.sha256()), type(hashlib.shake_128())}
-)
-_DEFAULTS: Final = (object.__repr__, object.__str__, object.__format__)
+from p2pledger.primitives.applications.metering.meter import LOADING, active_meter
+from p2pledger.primitives.applications.metering.sizes import TEXTS, attributes_of, items_of
+
+_ADDRESS: Final = re.compile(r" (?:at|@) 0x[0-9a-f]{6,}[>:;,]")
 
 
-def require_no_address(value: object) -> None:
-    """Raise RuntimeError for a function, a generator, or an object such as a ``map`` that has no text of its own."""
-    kind: Any = type(value)
-    if kind is str or kind is int:
+def require_no_address(text: object, *values: object) -> None:
+    """Raise RuntimeError if formatting these values has shown the address of a function, a generator or the like."""
+    if type(text) is not str or " 0x" not in text or not (active_meter() or LOADING.get()):
         return
-    if kind in _SHOWING_ADDRESSES or (kind.__repr__, kind.__str__, kind.__format__) == _DEFAULTS:
+    if _ADDRESS.search(text) and not _has_such_text(values):
         raise RuntimeError(
-            f"the text of a {kind.__name__} has its address, which differs between validators: is () or list() missing?"
+            "a text has an address in memory, which differs between validators: is () or list() missing?"
         )
+
+
+def _has_such_text(value: object) -> bool:
+    """Return whether a value holds a text that looks like an address. A caller may well send one."""
+    waiting, seen = [value], {}
+    while waiting:
+        if id(each := waiting.pop()) in seen:
+            continue
+        seen[id(each)] = each
+        if not isinstance(each, TEXTS):
+            waiting += items_of(each) or attributes_of(each)
+        elif _ADDRESS.search(each if isinstance(each, str) else each.decode("latin-1")):
+            return True
+    return False

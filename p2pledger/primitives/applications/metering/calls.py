@@ -21,11 +21,19 @@ from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, Wr
 from typing import Any, Final
 
 from p2pledger.primitives.applications.metering.addresses import require_no_address
-from p2pledger.primitives.applications.metering.meter import LOADING, Meter, active_meter, state_error
+from p2pledger.primitives.applications.metering.meter import LOADING, LimitExceeded, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
 from p2pledger.primitives.applications.metering.prices import FUNCTION_PRICES, METHOD_PRICES, price_format
 from p2pledger.primitives.applications.metering.sets import SortedFrozenSet, SortedSet, with_order
-from p2pledger.primitives.applications.metering.sizes import SETS, TEXTS, copying_steps, reading_steps
+from p2pledger.primitives.applications.metering.sizes import (
+    SETS,
+    TEXTS,
+    UNCOUNTED_MARK,
+    copying_steps,
+    is_model,
+    operand_steps,
+    reading_steps,
+)
 from p2pledger.primitives.applications.workers import WORKERS
 
 
@@ -35,10 +43,9 @@ def _names(**by_module: str) -> frozenset[str]:
 
 CALL_STEPS: Final = 30
 _ITEM_STEPS: Final = 8
-COMPARISON_STEPS: Final = 10_000
-"""The limit of one run of a method such as ``__eq__``."""
-_MIN_COMPARISON_STEPS: Final = 200
-"""That limit falls to this one as the calling method uses up its own steps."""
+_COMPARISON_STEPS: Final = 500
+"""The limit of one run of a method such as ``__eq__``, besides ``_OPERAND_FACTOR`` times the size of its operands."""
+_OPERAND_FACTOR: Final = 8
 _SELF_METERED: Final = ("p2pledger.", "p2pledger_")
 """The beginnings of the names of the ledger's modules, and of an application's."""
 _PYTHON_FUNCTIONS: Final = (FunctionType, MethodType)
@@ -77,9 +84,11 @@ _UNBOUNDED: Final = _names(
 ) | {"from_iterable"}
 _CONSUMING: Final = _names(builtins="sorted sum", math="prod") | {"join"}
 """The price of these depends on all items of their first argument, which may be an iterator."""
-_FORMATTING: Final = _names(builtins="ascii format repr str")
+_FORMATTING: Final = _names(builtins="ascii format repr str", pprint="pformat saferepr") | frozenset(
+    ("__format__", "__repr__", "__str__", "format", "format_map", "safe_substitute", "substitute")
+)
 _CALLBACK_POSITIONS: Final = {
-    **dict.fromkeys(_names(builtins="filter map", functools="partial reduce"), 0),
+    **dict.fromkeys(_names(builtins="filter map", functools="reduce"), 0),
     **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
     **dict.fromkeys(_names(itertools="accumulate groupby"), 1),
 }
@@ -96,8 +105,8 @@ _CALLBACK_KEYWORDS: Final = {
 }
 """Any other function may keep such an argument as a value, as ``dict`` does."""
 _TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
-_NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES, "functools.cmp_to_key"} | _names(
-    builtins="frozenset set"
+_NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES} | _names(
+    builtins="frozenset set", functools="cmp_to_key partial"
 )
 _READS_CLOCK: Final = "differs between validators: use ctx.time_ms"
 _READS_ZONE: Final = "uses the validator's own time zone: use a datetime with a zone, such as UTC"
@@ -118,7 +127,19 @@ _TIME_POSITIONS: Final = {"time.asctime": 0, "time.gmtime": 0, "time.strftime": 
 """Without an argument at this position, these read the clock."""
 _ZONE_POSITIONS: Final = {"astimezone": 0, "fromtimestamp": 1}
 """Without an argument at this position, these use the local time zone."""
-_CHECKED_WHILE_LOADING: Final = {*_UNREPEATABLE, *_TIME_POSITIONS, *_ZONE_POSITIONS, "random.Random", "timestamp"}
+_ONLY_FOR_COMPARING: Final = {
+    **dict.fromkeys(("builtins.hash", "__hash__"), "hash() differs between validators: use hashlib"),
+    "builtins.id": "id() differs between validators: count in ctx.store, or compare with 'is'",
+}
+_CHECKED_WHILE_LOADING: Final = {
+    *_UNREPEATABLE,
+    *_TIME_POSITIONS,
+    *_ZONE_POSITIONS,
+    *_ONLY_FOR_COMPARING,
+    *_FORMATTING,
+    "random.Random",
+    "timestamp",
+}
 _REFUSALS: Final = {
     **dict.fromkeys(_names(time="sleep", builtins="input"), "would hold up every block: use ctx.wake_at"),
     **dict.fromkeys(_names(builtins="eval exec"), "runs code whose steps are not counted"),
@@ -135,6 +156,7 @@ _CHANGING_METHODS: Final = frozenset(
     "subtract symmetric_difference_update update".split()
 )
 _CONTAINERS: Final = (dict, list, set, deque)
+_BUILT_FROM_ITEMS: Final = (*_CONTAINERS, tuple, frozenset, *TEXTS)
 _PATTERN_FUNCTIONS: Final = {"findall": 1, "finditer": 1, "fullmatch": 1, "match": 1, "search": 1, "split": 1}
 _PATTERN_FUNCTIONS.update(sub=2, subn=2)
 """The position of the text among the arguments of each function of ``re``."""
@@ -146,8 +168,8 @@ def guard_call(function: Any) -> Any:
     if type(function) in _PYTHON_FUNCTIONS and f"{function.__module__}"[:10] in _SELF_METERED:
         return function  # This most frequent case calls no C, which is slow while a method runs in Python 3.11.
     if _counts_itself(function):
-        is_container = isinstance(function, type) and issubclass(function, _CONTAINERS)
-        return functools.partial(_construct, function) if is_container else function
+        is_charged = isinstance(function, type) and (issubclass(function, _BUILT_FROM_ITEMS) or is_model(function))
+        return functools.partial(_construct, function) if is_charged else function
     receiver, name = _identify(function)
     meter = active_meter()
     if name == "builtins.breakpoint" and WORKERS:
@@ -201,6 +223,13 @@ def _guard_callback(function: Any) -> Any:
     return functools.partial(_call_guarded, function)  # Sealing looks into a partial.
 
 
+class _GuardedPartial(functools.partial[Any]):
+    """The application's ``partial``. It is guarded each time that it is called, and ``func`` is the given function."""
+
+    def __call__(self, /, *arguments: Any, **options: Any) -> Any:
+        return functools.partial(guard_call(self.func), *self.args, **self.keywords)(*arguments, **options)
+
+
 def _call_guarded(function: Any, /, *arguments: Any, **options: Any) -> Any:
     return guard_call(function)(*arguments, **options)
 
@@ -216,17 +245,18 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     _guard_callbacks(name, arguments, options)
     if (meter := active_meter()) or LOADING.get():
         _require_repeatable(receiver, name, arguments, options)
+        if name in _ONLY_FOR_COMPARING and not (meter and meter.is_comparing):
+            raise RuntimeError(_ONLY_FOR_COMPARING[name])
     if meter:
         _require_allowed(meter, receiver, name, arguments)
-        if name in _FORMATTING or (name == "format" and isinstance(receiver, str)):
-            for each in (*arguments, *options.values()):
-                require_no_address(each)
         if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
             arguments[0] = list(arguments[0])
         _charge(meter, receiver, name, arguments, options)
         if name == "format" and isinstance(receiver, str) and _has_nested_fields(receiver):
-            return _ChargedFormatter().vformat(receiver, arguments, options)
-    result = function(*arguments, **options)
+            function, arguments, options = _ChargedFormatter().vformat, [receiver, arguments, options], {}
+    result = (_GuardedPartial if function is functools.partial else function)(*arguments, **options)
+    if name in _FORMATTING:
+        require_no_address(result, receiver, arguments, options)
     if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):
         return map(_charge_item, result)
     return result if name in _SELECTING else with_order(result)
@@ -238,11 +268,15 @@ def _takes_single_items(name: str, arguments: list[Any]) -> bool:
 
 
 def _construct(kind: Any, /, *arguments: Any, **options: Any) -> Any:
-    """Create an application's own kind of list, dict or set, whose constructor may be the built-in one."""
-    if (meter := active_meter()) and not isinstance(kind.__init__, FunctionType):
-        meter.spend(CALL_STEPS + sum(map(_iterating_steps, arguments)))
-        return kind(*map(with_order, arguments), **options)
-    return kind(*arguments, **options)
+    """Create an application's own model, or kind of list, tuple or text. Its constructor goes through the arguments."""
+    if meter := active_meter():
+        meter.spend(CALL_STEPS)
+        for each in (*arguments, *options.values()):
+            meter.spend(reading_steps(each, meter.left) if is_model(kind) else _iterating_steps(each))
+        if issubclass(kind, bytes | bytearray):
+            meter.spend(FUNCTION_PRICES["builtins.bytes"](*arguments, **options))
+    keeps_arguments = isinstance(kind.__init__, FunctionType) or isinstance(kind.__new__, FunctionType)
+    return kind(*(arguments if keeps_arguments else map(with_order, arguments)), **options)
 
 
 def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -> None:
@@ -288,10 +322,6 @@ def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any
     """Raise for a call that a method may not make, or that would change a sealed object."""
     if why := _REFUSALS.get(name):
         raise RuntimeError(f"{name.partition('.')[2]}() {why}")
-    if name == "builtins.hash" and not meter.is_comparing:
-        raise RuntimeError("hash() differs between validators: use hashlib")
-    if name == "builtins.id" and not meter.is_comparing:
-        raise RuntimeError("id() differs between validators: count in ctx.store, or compare with 'is'")
     if name in _CHANGING_METHODS or (id(receiver) in meter.sealed and isinstance(receiver, Iterator | Random)):
         meter.require_unsealed(receiver)
     if arguments and (name in _CHANGING or name == "shuffle"):
@@ -386,21 +416,30 @@ def uncounted(function: Callable[..., Any]) -> Callable[..., Any]:
     """Give each run of a function steps of its own.
 
     How often a set or a sort compares its items depends on the hash seed and on the version of Python. So the
-    operation pays by its size instead. A limit on the sum of the runs would end a call on some validators only, so the
-    limit of each run falls as the counted steps grow. That of ``__del__`` stays, since it can run at any time.
+    operation pays for each such object instead (``sizes.py``). A limit on the sum of the runs would end a call on some
+    validators only. The limit of one run depends on nothing but its operands.
     """
-    is_finalizer = getattr(function, "__name__", "") == "__del__"
+    if getattr(function, "__name__", "") == "__del__":
+        raise TypeError("__del__ runs at another time on each validator: clean up with 'with' or 'finally'")
 
     @functools.wraps(function)
     def run(*arguments: Any, **options: Any) -> Any:
-        if (meter := active_meter()) is None or meter.is_comparing or meter.left < 0:
+        if (meter := active_meter()) is None:
+            token = LOADING.set("")  # It may use ``hash`` and ``id``.
+            try:
+                return function(*arguments, **options)
+            finally:
+                LOADING.reset(token)
+        if meter.is_comparing or meter.left < 0:
             return function(*arguments, **options)
         left = meter.left
-        steps = COMPARISON_STEPS if is_finalizer else _MIN_COMPARISON_STEPS * meter.limit // max(meter.spent, 1)
-        meter.left, meter.is_comparing = min(steps, COMPARISON_STEPS), True
+        meter.left, meter.is_comparing = _COMPARISON_STEPS + _OPERAND_FACTOR * sum(map(operand_steps, arguments)), True
         try:
             return function(*arguments, **options)
+        except LimitExceeded:
+            raise LimitExceeded(f"a run of {run.__name__} may take only about {_COMPARISON_STEPS} steps") from None
         finally:
             meter.left, meter.is_comparing = left if meter.left >= 0 else -1, False
 
+    setattr(run, UNCOUNTED_MARK, True)
     return run

@@ -18,6 +18,7 @@ _SMALL: Final = 2**255
 """Integers below this take no steps to read."""
 _OPERATOR_STEPS: Final = 5
 _HASHED: Final = (dict, *SETS, *KEY_VIEWS)
+_CONVERSIONS: Final[Mapping[int, Callable[[object], str]]] = {ord("a"): ascii, ord("r"): repr, ord("s"): str}
 
 
 def guard_name(name: str) -> str:
@@ -39,12 +40,14 @@ def _read(value: Any) -> Any:
     return value
 
 
-def _format(value: Any) -> Any:
-    """Guard a value in an f-string."""
+def _format(value: Any, conversion: int, spec: str = "") -> str:
+    """Format a value in an f-string. ``conversion`` is as in ``ast.FormattedValue``."""
     if meter := active_meter():
-        require_no_address(value)
         meter.spend(reading_steps(value, meter.left))
-    return value
+    text = f"{_CONVERSIONS[conversion](with_order(value)) if conversion > 0 else with_order(value):{spec}}"
+    if type(value) is not str and type(value) is not int:
+        require_no_address(text, value)
+    return text
 
 
 def _copy(value: Any) -> Any:
@@ -66,6 +69,9 @@ def _iterate(value: Any) -> Any:
 def _contains(item: Any, container: Any) -> bool:
     if not isinstance(container, _HASHED) and not (type(container) is range and type(item) is int):
         _read(container)
+        _spend(prices.price_search(container, item))
+    elif type(item) is not str and type(item) is not int:
+        _read(item)
     return item in container
 
 
@@ -105,10 +111,10 @@ def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[An
         if is_cheap_for_integers and type(left) is int is type(right) and abs(left) < _SMALL > abs(right):
             return operation(left, right)
         _spend(_OPERATOR_STEPS + price(left, right))
-        if name == "mod" and type(left) is str and active_meter():
-            for each in right if type(right) is tuple else (right,):
-                require_no_address(each)
-        return with_order(operation(left, right))
+        result = operation(left, right)
+        if name == "mod":
+            require_no_address(result, left, right)
+        return with_order(result)
 
     return apply
 

@@ -17,6 +17,7 @@ from p2pledger.primitives.applications.metering.sizes import (
     CHARACTERS_PER_STEP,
     COLLECTION_STEPS,
     TEXTS,
+    comparing_steps,
     copying_steps,
     reading_steps,
     steps_of_bits,
@@ -79,6 +80,11 @@ def price_remainder(left: Any, right: Any) -> int:
 def price_format(_: object, spec: str = "") -> int:
     """Price the width and the precision in a format specification."""
     return sum(map(int, _NUMBER.findall(spec))) // CHARACTERS_PER_STEP
+
+
+def price_search(items: Any, item: object, *_: object) -> int:
+    """Price the search for an object whose own ``__eq__`` runs for each item."""
+    return comparing_steps(item) * len(items) if isinstance(items, list | tuple | deque | range) else 0
 
 
 def _price_length(*arguments: object, **options: object) -> int:
@@ -159,6 +165,7 @@ FUNCTION_PRICES: Final[Mapping[str, Callable[..., int]]] = {
 METHOD_PRICES: Final[Mapping[str, Callable[..., int]]] = {
     **dict.fromkeys(("center", "digest", "getrandbits", "hexdigest", "ljust", "randbytes", "rjust"), _price_length),
     **dict.fromkeys(("choices", "sample"), _price_count),
+    **dict.fromkeys(("count", "index", "remove"), price_search),
     **dict.fromkeys(("exp", "ln", "log10", "sqrt"), lambda *_, **__: _DECIMAL_FUNCTION_STEPS),
     "elements": lambda counter: _price_count(*counter.values()),
     "expandtabs": lambda text, tabsize=8: len(text) * _price_length(tabsize),

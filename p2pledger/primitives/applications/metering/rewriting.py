@@ -4,7 +4,7 @@
     a function or a loop's body  spend(n), then the body. n counts the statements and operations that are written in it
     f(x)                         call(f)(x)
     a * b, a += b                mul(a, b), a = iadd(a, b)
-    a == b, a in b, f"{a}"       read(a) == b, contains(a, b), f"{read(a)}"
+    a == b, a in b, f"{a}"       read(a) == b, contains(a, b), f"{format(a)}"
     a[i:j], *a                   copy(a[i:j]), *copy(a)
     for x in a                   for x in iterate(a)
     {a, b}                       order({a, b})
@@ -32,7 +32,7 @@ _MAX_SHORT_BRANCH_STEPS: Final = 24
 _UNCOUNTED: Final = frozenset(
     f"__{name}__" for name in ("bool", "del", "eq", "ge", "gt", "hash", "le", "len", "length_hint", "lt", "ne")
 )
-"""How often Python calls these depends on its version, or on the hash seed."""
+"""How often Python calls these depends on its version, on the hash seed, or on the garbage collector."""
 _UNTOUCHED_FIELDS: Final = frozenset({"annotation", "returns", "pattern", "type_params"})
 _IDENTITY: Final = (ast.Is, ast.IsNot)
 _OPERATORS: Final[dict[type[ast.operator], str]] = {
@@ -237,11 +237,12 @@ class _Rewriter(ast.NodeTransformer):
 
     def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.AST:
         self.generic_visit(node)
-        node.value = self._wrap("order", self._wrap("format", node.value))
-        spec = node.format_spec
+        self._steps += 2 * _GUARD_STEPS
+        spec = node.format_spec or ast.Constant("")
         if isinstance(spec, ast.JoinedStr) and any(isinstance(each, ast.FormattedValue) for each in spec.values):
-            node.format_spec = ast.JoinedStr([ast.FormattedValue(self._wrap("format_spec", spec), -1, None)])
-        return node
+            spec = self._wrap("format_spec", spec)
+        text = _guard("format", node.value, ast.Constant(node.conversion), spec, at=node.value)
+        return ast.copy_location(ast.FormattedValue(text, -1, None), node)
 
     def visit_Subscript(self, node: ast.Subscript | ast.Attribute) -> ast.AST:
         self.generic_visit(node)

@@ -6,11 +6,14 @@ time nor the memory of a call can grow faster than its steps.
 
 from __future__ import annotations
 
+import dataclasses
 from collections import deque
 from collections.abc import Iterator
 from decimal import Decimal
+from enum import Enum
 from fractions import Fraction
 from itertools import chain
+from types import MemberDescriptorType
 from typing import Any, Final
 
 TEXTS: Final = (str, bytes, bytearray)
@@ -21,6 +24,15 @@ KEY_VIEWS: Final[tuple[type, ...]] = (type({}.keys()), type({}.items()))
 _COLLECTIONS: Final[tuple[type, ...]] = (list, tuple, dict, deque, *SETS, *KEY_VIEWS, type({}.values()))
 _SET_ITEM_STEPS: Final = 4
 """A set is sorted each time that it is read."""
+_RECORD_STEPS: Final = 16
+"""The steps of a dataclass or a pydantic model, besides its fields."""
+COMPARING_STEPS: Final = 50
+"""The steps of an object whose class has a method such as ``__eq__``, besides its attributes."""
+UNCOUNTED_MARK: Final = "__p2pledger_uncounted__"
+"""An attribute of each such method."""
+_COMPARISONS: Final = "__eq__", "__lt__", "__hash__", "__gt__", "__le__", "__ge__", "__ne__", "__bool__", "__len__"
+_OWN_MODULES: Final = "p2pledger_"
+_SCALARS: Final = frozenset({str, int, bytes, bool, float, type(None), Decimal})
 _FRACTION_STEPS: Final = 10
 _WORD_BITS: Final = 256
 _WORD_DIGITS: Final = 77
@@ -40,7 +52,7 @@ def copying_steps(value: Any) -> int:
     if isinstance(value, TEXTS):
         return len(value) // 256 + (len(value) // 16_384) ** 2  # Copies are fast. The second term bounds their memory.
     if isinstance(value, SETS):
-        return _SET_ITEM_STEPS * len(value)
+        return _SET_ITEM_STEPS * len(value) + sum(map(comparing_steps, _iterate_raw(value)))
     if isinstance(value, _COLLECTIONS):
         return len(value) // 4  # type: ignore[arg-type]
     return _scalar_steps(value)
@@ -51,37 +63,100 @@ def reading_steps(value: Any, limit: int) -> int:
 
     An item counts each time that it occurs, except inside itself.
     """
-    if not isinstance(value, _COLLECTIONS):
+    if type(value) in _SCALARS:
         return _scalar_steps(value)
-    steps, path = _item_steps(value), {id(value): _items_of(value)}
+    steps, path = 0, {0: iter((value,))}
     while path and steps <= limit:
         for item in next(reversed(path.values())):
             if type(item) is str:
                 steps += len(item) // CHARACTERS_PER_STEP
             elif type(item) is int:
                 steps += (item.bit_length() // _WORD_BITS) ** 2
-            elif not isinstance(item, _COLLECTIONS):
+            elif type(item) in _SCALARS:
                 steps += _scalar_steps(item)
             elif id(item) not in path:
-                steps += _item_steps(item)
-                path[id(item)] = _items_of(item)
-                break
+                steps += comparing_steps(item)
+                if isinstance(item, _COLLECTIONS):
+                    steps, path[id(item)] = steps + _item_steps(item), _iterate_raw(item)
+                    break
+                if (fields := _fields_of(item)) is not None:
+                    steps, path[id(item)] = steps + _RECORD_STEPS + len(fields), iter(fields)
+                    break
+                steps += _scalar_steps(item)
         else:
             path.popitem()
     return steps
+
+
+def comparing_steps(value: object) -> int:
+    """Return the steps that stand for the uncounted runs of an object's own ``__eq__`` and the like; 0 without any."""
+    kind = type(value)
+    if kind in _SCALARS or not f"{kind.__module__}".startswith(_OWN_MODULES):
+        return 0
+    for name in _COMPARISONS:
+        if hasattr(getattr(kind, name, None), UNCOUNTED_MARK):
+            return COMPARING_STEPS + sum(map(_surface_steps, attributes_of(value)))
+    return 0
+
+
+def operand_steps(value: object) -> int:
+    """Return the size of a value and its attributes, in a time that does not depend on that size."""
+    return sum(map(_surface_steps, (value, *attributes_of(value))))
+
+
+def _surface_steps(value: Any) -> int:
+    return _base_of(value).__len__(value) // 4 if isinstance(value, _COLLECTIONS) else _scalar_steps(value)
+
+
+def attributes_of(value: object) -> list[object]:
+    """Return the attributes of an object of the application's classes. Those of an enumeration differ by Python."""
+    kind = type(value)
+    if not f"{kind.__module__}".startswith(_OWN_MODULES) or isinstance(value, Enum | BaseException):
+        return []
+    found = list(vars(value).values()) if kind.__dictoffset__ else []
+    for base in kind.__mro__[:-1]:
+        if "__slots__" in vars(base) and f"{base.__module__}".startswith(_OWN_MODULES):
+            slots = [name for name, each in vars(base).items() if type(each) is MemberDescriptorType]
+            found += [getattr(value, name, None) for name in slots]
+    return found
+
+
+def is_model(kind: type) -> bool:
+    """Return whether a class is a model of pydantic."""
+    return "__pydantic_decorators__" in vars(kind)
+
+
+def _fields_of(value: Any) -> list[object] | None:
+    """Return the fields that ``==`` and ``repr`` of a dataclass or a model read, and None for any other value."""
+    if isinstance(value, Enum | type):
+        return None
+    if dataclasses.is_dataclass(value):
+        return [getattr(value, each.name, None) for each in dataclasses.fields(value) if each.compare or each.repr]
+    return list(vars(value).values()) if is_model(type(value)) else None
+
+
+def items_of(value: object) -> Iterator[Any] | None:
+    """Return the items of a collection or the fields of a record, and None for any other value."""
+    if isinstance(value, _COLLECTIONS):
+        return _iterate_raw(value)
+    return None if (fields := _fields_of(value)) is None else iter(fields)
 
 
 def _item_steps(collection: Any) -> int:
     return COLLECTION_STEPS + len(collection) * (_SET_ITEM_STEPS if isinstance(collection, SETS) else 1)
 
 
-def _items_of(collection: Any) -> Iterator[Any]:
+def _iterate_raw(collection: Any) -> Iterator[Any]:
     """Return a collection's items without running a subclass's code. The order of a set does not affect a sum."""
     if isinstance(collection, dict):
         return chain(dict.keys(collection), dict.values(collection))
-    kind: Any = next(each for each in _COLLECTIONS if isinstance(collection, each))
-    items: Iterator[Any] = kind.__iter__(collection)
+    items: Iterator[Any] = _base_of(collection).__iter__(collection)
     return items
+
+
+def _base_of(collection: object) -> Any:
+    kind = type(collection)
+    return kind if kind in _COLLECTIONS else next(each for each in _COLLECTIONS if isinstance(collection, each))
 
 
 def _scalar_steps(value: object) -> int:

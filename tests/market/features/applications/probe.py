@@ -1,6 +1,7 @@
 """An application with every kind of mistake, and its later versions."""
 
 import json
+import uuid
 
 from p2pledger.application import Account, Application, Context, Reject, invariant, query, scheduled, transaction
 
@@ -56,7 +57,7 @@ class Probe(Application):
             "dict": lambda: ctx.store["row"].update(a=1),
             "list": lambda: ctx.store["row"]["items"].append(2),
             "self": lambda: setattr(self, "count", 1),
-            "exit": lambda: __import__("sys").exit(),
+            "exit": uuid.sys.exit,
         }
         return mistakes[how]()
 
@@ -79,7 +80,7 @@ class Probe(Application):
 
     @transaction
     def leak(self, ctx: Context) -> None:
-        ctx.store["process", 7] = __import__("os").getpid()  # The commands would refuse an import statement.
+        ctx.store["process", 7] = uuid.os.getpid()  # A library's use of its machine is not refused.
 
     @transaction
     def plan(self, ctx: Context, first: int, count: int, method: str = "ring") -> None:

@@ -4,7 +4,7 @@
 
 MODULE = """
 import collections, copy, dataclasses, datetime, enum, fractions, hashlib, heapq, itertools, math, operator, random
-import time, uuid
+import sys, time, uuid
 from decimal import Decimal
 
 CACHE, SEEN, NESTED = {}, set(), {"rates": [1, 2]}
@@ -111,7 +111,28 @@ class Numbered:
     number: int = dataclasses.field(default_factory=itertools.count().__next__)
 
 
-SHARED = Basket()
+class Row(tuple):
+    pass
+
+
+class Blob(bytes):
+    pass
+
+
+@dataclasses.dataclass(slots=True)
+class Page:
+    lines: list
+
+
+@dataclasses.dataclass
+class Titled:
+    title: str
+
+    def __lt__(self, other):
+        return self.title < other.title
+
+
+SHARED, RANKS = Basket(), {Ranked(1): "first"}
 next_number, throw = itertools.count().__next__, random.Random(2).random
 
 
@@ -200,8 +221,15 @@ ORDINARY = [
     "return list(itertools.chain.from_iterable(range(each) for each in range(4)))",
     "return [type({1}) is set, type(frozenset()) in (list, frozenset), list(type({1})('a')), type(n) is int]",
     "teams = [Tags()]\nnext(iter(teams)).add(1)\nmin(teams, key=len).add(2)\nmax(*teams, Tags(), key=len).add(3)\nteams.insert(0, teams[0])\nreturn [len(teams[1]), teams[0] is teams[1], type(teams[0]) is Tags, type(Seats('ab')) is Seats]",
-    "return [Heavy() == Heavy(), len({Heavy()}), bool(Heavy())]",
-    "return sum(Ranked(each) in {Ranked(7)} for each in range(1_000))",
+    "return [Titled('a' * 30_000) < Titled('b' * 30_000), Ranked('a' * 30_000) == Ranked('a' * 30_000), RANKS[Ranked(1)]]",
+    "for _ in range(60_000): pass\nreturn Ranked(list(range(300))) == Ranked(list(range(300)))",
+    "return [each.lines for each in sorted((Page([each]) for each in range(500)), key=lambda page: page.lines)][:3]",
+    "return [list(Row(range(3))), bytes(Blob(2)), Page([1]) == Page([1]), f'{Page([n])!s:>20}|{\"é\"!a}']",
+    "text = '<function f at 0x7f00aa112233>'\nreturn [str([text]), f'{Page([text])}', '%s' % {1: text}, '{}'.format(text)]",
+    "class Local:\n    name = 'x'\nreturn '{0.name}'.format(Local())",
+    "parse = functools.partial(int, base=16)\nreturn [parse.func is int, parse('ff'), parse('11', base=2), functools.partial(parse, 'a')()]",
+    "from os.path import join\nimport os.path\nreturn [join('a', 'b'), os.path.basename('a/b'), sys.maxsize]",
+    "return sum(Ranked(each) in {Ranked(7)} for each in range(500))",
     "class Seated:\n    def __len__(self):\n        return sum(seat in ctx.store for seat in range(3 * n))\nreturn [len(Seated()), list(map(len, [Shelf(), 'ab']))]",
     "row = dict(key=int, func=len)\nrow.update(key=str)\nreturn [row['key'] is str, row['func'] is len, functools.partial(dict, key=int)()['key'] is int]",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
@@ -289,6 +317,15 @@ ENDLESS = [
     "heavy = Heavy()\nfor _ in range(5_000): not heavy",
     "for _ in range(50): len(Heavy())",
     "1 in [Heavy()] * 10_000",
+    "Heavy() == Heavy()",
+    "one = Ranked(1)\nRanked(2) in [one for _ in range(10_000)]",
+    "class Never:\n    def __eq__(self, other):\n        return False\nNever() in [0] * 60_000",
+    "class Never:\n    def __eq__(self, other):\n        return False\n([0] * 60_000).count(Never())",
+    "ranks = {Ranked(each) for each in range(500)}\nfor _ in range(30): list(ranks)",
+    "a, b = Page([0] * 20_000), Page([0] * 20_000)\nfor _ in range(100): a == b",
+    "a = b = 0\nfor _ in range(20): a, b = Page([a, a]), Page([b, b])\na == b",
+    "Row(range(n // 10**7))",
+    "Blob(n // 10**6)",
     "class Slow:\n    def __eq__(self, other):\n        while True: pass\nSlow() == 1",
 ]
 """With a large ``n``, each would take minutes, or all the memory."""
@@ -329,7 +366,19 @@ UNREPEATABLE = [
     "return f'{Basket().tags.copy}'",
     "return str(word for word in 'ab')",
     "return '{}'.format(map(str, [1]))",
-    "return '%s %s' % (1, Ranked(1).__lt__)",
+    "return '%s %s' % (1, [].copy)",
+    "str([remember])",
+    "f'{ {1: (Basket, remember)} }'",
+    "'%s' % [Page([iter('')])]",
+    "repr(collections.defaultdict(lambda: 0))",
+    "json.dumps([[remember]], default=str)",
+    "[remember].__repr__()",
+    "class Local: pass\nstr([Local()])",
+    "try:\n    [].index(remember)\nexcept ValueError:\n    str(KeyError(remember))",
+    "'seat'.__hash__()",
+    "getattr(sys, 'argv')[0]",
+    "system = sys\nsystem.modules['os']",
+    "read = open\nread('/dev/null')",
     "time.time()",
     "datetime.datetime.now()",
     "datetime.date.today()",

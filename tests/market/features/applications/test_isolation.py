@@ -163,7 +163,8 @@ class App(Application):
     @transaction
     def hide(self, ctx: Context) -> None:
         with contextlib.suppress(Exception):
-            raise MemoryError
+            error = MemoryError
+            raise error
 """
 
 

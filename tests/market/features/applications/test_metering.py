@@ -77,6 +77,10 @@ class App(Application):
         ("time.time()", "ctx.time_ms"),
         ("lambda now=datetime.datetime.now(): now", "ctx.time_ms"),
         ("random.random()", "random numbers"),
+        ("hash('seat')", "hashlib"),
+        ("id(time)", "count in ctx.store"),
+        ("f'{[lambda: 0]}'", "address in memory"),
+        ("type('Lock', (), {})\nclass Held:\n    def __del__(self): pass", "__del__"),
         ("datetime.datetime(2030, 1, 1).timestamp()", "time zone"),
     ],
 )

@@ -92,6 +92,7 @@ def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
         ("import os\nFEE = int(os.environ.get('FEE', 5))", "machine, with os.environ.get"),
         ("from os import environ as settings\ndef fee(): return settings['FEE']", "machine, with os.environ"),
         ("import time\ndef offset(): return time.timezone", "machine, with time.timezone"),
+        ("def fee(): return __import__('os').getenv('FEE')", "loads code, with __import__"),
         ("from os import *", "machine, with os.*"),
         ("def end():\n    import os\n    os._exit(1)", "machine, with os._exit in line 6"),
         ("import threading\nLOCK = threading.Lock()", "other work, with threading.Lock"),
@@ -122,6 +123,31 @@ def test_harmless_uses_of_those_names_are_accepted(tmp_path, source):
     code = read_application(write(tmp_path / "a.py", source + LONE))
     require_stated_imports(code)
     Sandbox(["alice"], application=code, check_determinism=False).call("run", by="alice")
+
+
+def test_a_sandbox_refuses_what_the_commands_refuse(tmp_path):
+    source = f"import os\ndef fee(): return os.getenv('FEE'){LONE}"
+    careless = write(tmp_path / "a.py", source)
+    with pytest.raises(InvalidInput, match=r"os\.getenv in line"):
+        Sandbox(["alice"], application=careless)
+    with pytest.raises(InvalidInput, match=r"os\.getenv in line"):
+        Sandbox(["alice"], application=write(tmp_path / "b.py", LONE)).upgrade_application(careless)
+    Sandbox(["alice"], application=careless, rules=9).call("run", by="alice")
+    Sandbox(["alice"], application=write(tmp_path / "test_c.py", f"import pytest\n{source}")).call("run", by="alice")
+
+
+@pytest.mark.parametrize(
+    "use", ["environ.get('FEE')", "Path('rates')", "Thread()", "socket.socket()", "'FEE' in environ"]
+)
+def test_a_name_that_a_helper_has_imported_is_refused_when_it_is_used(tmp_path, use):
+    imports = "import socket\nfrom os import environ\nfrom pathlib import Path\nfrom threading import Thread\n"
+    (tmp_path / "shared.py").write_text(imports)
+    method = f"\n    @transaction\n    def use(self, ctx: Context) -> None:\n        {use}\n"
+    application = write(tmp_path / "a.py", f"from shared import *{LONE}{method}")
+    with pytest.raises(Refused, match="RuntimeError: the application"):
+        Sandbox(["alice"], application=application).call("use", by="alice")
+    with pytest.raises(InvalidInput, match="RuntimeError: the application"):
+        Sandbox(["alice"], application=write(tmp_path / "b.py", f"from shared import *\nVALUE = {use}{LONE}"))
 
 
 def test_a_helper_that_reads_the_environment_is_named(tmp_path):

@@ -1,0 +1,112 @@
+"""The names by which code reaches outside the ledger, and the stand-ins that a metered version gets for them.
+
+Files, the environment and other machines differ between validators, and no step is counted in another thread.
+``engine/directory/application_effects.py`` finds these names in a source. The stand-ins refuse the uses that it cannot
+see, such as a name that another module has imported, or ``getattr``.
+
+A library keeps the real names. It may read a file once and cache it, so a refusal there would differ between a node
+that has run for long and one that has just started.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from types import ModuleType
+from typing import Any, Final, NoReturn
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """A kind of refused code. ``names`` has its modules and their members, separated by spaces."""
+
+    action: str
+    why: str
+    hint: str
+    names: str
+
+
+FILES: Final = Effect(
+    "reads a file",
+    "its hash does not cover files",
+    "Put the data into a module, and report with ctx.emit",
+    "builtins.open bz2.open codecs.open configparser dbm fileinput glob gzip.open io.FileIO io.open lzma.open "
+    "os.listdir os.open os.path os.scandir os.stat os.walk pathlib shelve shutil sqlite3 tempfile",
+)
+_EFFECTS: Final = (
+    FILES,
+    Effect(
+        "depends on its machine",
+        "the environment and the process differ between validators",
+        "Put a setting into a module, or into ctx.store",
+        "ctypes dotenv gc getpass locale os platform posix pydantic_settings resource signal sys.argv sys.executable "
+        "sys.getrefcount sys.getsizeof sys.modules sys.platform sys.set_int_max_str_digits sys.setrecursionlimit "
+        "sys.stdin time.altzone time.daylight time.timezone time.tzname",
+    ),
+    Effect(
+        "starts or waits for other work",
+        "its order differs between validators, and its steps are not counted",
+        "Calls run one at a time and need no lock. For later work, use ctx.wake_at",
+        "_thread asyncio concurrent multiprocessing queue sched subprocess threading trio",
+    ),
+    Effect(
+        "uses the network",
+        "each validator would send the request, and might get another answer",
+        "Let a caller bring the data, and let a service act on the events of ctx.emit",
+        "aiohttp ftplib http.client httpx requests smtplib socket urllib.request urllib3 xmlrpc",
+    ),
+)
+_EFFECT_OF: Final = {name: effect for effect in _EFFECTS for name in effect.names.split()}
+_PURE: Final = re.compile(
+    r"os\.(PathLike|fspath|linesep|sep|path\.(basename|dirname|join|normpath|sep|split|splitext))\b.*|pathlib\.Pure.*"
+)
+"""The members of those modules that only handle text."""
+_AFFECTED_PACKAGES: Final = frozenset(name.partition(".")[0] for name in _EFFECT_OF)
+
+
+def effect_of(name: str) -> Effect | None:
+    """Return the effect of the longest listed beginning of a dotted name."""
+    if _PURE.fullmatch(name):
+        return None
+    while name and name not in _EFFECT_OF:
+        name = name.rpartition(".")[0]
+    return _EFFECT_OF.get(name)
+
+
+class StandIn:
+    """Takes the place of a refused name. It can be imported and passed on, and any use raises RuntimeError."""
+
+    __slots__ = ("_sentence",)
+
+    def __init__(self, name: str, effect: Effect) -> None:
+        self._sentence = f"the application {effect.action}, with {name}, and {effect.why}. {effect.hint}"
+
+    def _refuse(self, /, *_: object, **__: object) -> NoReturn:
+        raise RuntimeError(self._sentence)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name.startswith("_"):  # The guards and ``inspect`` look for such names.
+            raise AttributeError(name)
+        self._refuse()
+
+    __bool__ = __call__ = __contains__ = __eq__ = __getitem__ = __iter__ = __len__ = __repr__ = _refuse
+    __hash__ = object.__hash__
+
+
+def hide_effects(module: ModuleType, name: str) -> ModuleType:
+    """Return a module as a metered version imports it under this name."""
+    if name.partition(".")[0] not in _AFFECTED_PACKAGES:
+        return module
+
+    def find_member(member: str) -> Any:
+        if member == "__all__" and not hasattr(module, member):
+            return [each for each in vars(module) if not each.startswith("_")]
+        value, dotted = getattr(module, member), f"{name}.{member}"
+        if isinstance(value, ModuleType):
+            return hide_effects(value, dotted)
+        effect = None if member.startswith("__") else effect_of(dotted)
+        return value if effect is None else StandIn(dotted, effect)
+
+    view = ModuleType(module.__name__)
+    vars(view)["__getattr__"] = find_member
+    return view

@@ -1,0 +1,74 @@
+"""Pydantic models under metering."""
+
+from importlib import metadata
+
+import pytest
+
+import p2pledger
+from p2pledger.engine.directory.applications import read_application
+from p2pledger.validation import Sandbox
+from tests.market.features.applications.files import write
+
+SOURCE = """
+import itertools
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+__requires__ = ["pydantic=={version}"]
+
+class Order(BaseModel):
+    lines: list[int] = Field(default_factory=list)
+    code: str = Field("A1", pattern="^[A-Z][0-9]+$")
+    type: str = "set"
+
+class Ticket(BaseModel):
+    number: int = Field(default_factory=itertools.count().__next__)
+
+{definition}
+
+class App(Application):
+    @transaction
+    def run(self, ctx: Context):
+        {body}
+"""
+
+
+def write_models(folder, definition="", body="pass"):
+    return write(folder / "a.py", SOURCE.format(version=metadata.version("pydantic"), definition=definition, body=body))
+
+
+def test_models_are_validated_compared_and_dumped_without_a_worker(tmp_path):
+    body = "return [Order(lines=['1']) == Order(lines=[1]), Order(lines={3, 1, 2}).model_dump_json(), f'{Order()}']"
+    application = write_models(tmp_path, body=body)
+    assert read_application(application).counts_all_work
+    assert Sandbox(["alice"], application=application).call("run", by="alice").value == [
+        True,
+        '{"lines":[1,2,3],"code":"A1","type":"set"}',
+        "lines=[] code='A1' type='set'",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("body", "problem"),
+    [
+        ("Order(lines=range(3_000_000))", "LimitExceeded"),
+        ("order = Order(lines=[0] * 9_000); [order.model_dump() for _ in range(100)]", "LimitExceeded"),
+        ("order = Order(lines=[0] * 9_000); [order == order for _ in range(100)]", "LimitExceeded"),
+        ("Ticket()", "outlives the call"),
+    ],
+)
+def test_the_work_and_the_state_of_a_model_are_limited(tmp_path, body, problem):
+    with pytest.raises(p2pledger.Refused, match=problem):
+        Sandbox(["alice"], application=write_models(tmp_path, body=body)).call("run", by="alice")
+
+
+@pytest.mark.parametrize(
+    ("definition", "problem"),
+    [
+        ("class Post(BaseModel): tags: dict[str, set[str]]", "Post has a set"),
+        ("TAGS = TypeAdapter(frozenset[str])", "TAGS has a set"),
+        ("class Post(BaseModel): slug: str = Field(pattern=re.compile('(a+)+'))", "Post has a pattern"),
+        ("class Post(BaseModel): model_config = ConfigDict(regex_engine='python-re')", "Post has a pattern"),
+    ],
+)
+def test_a_model_with_a_set_or_an_unlimited_pattern_is_refused(tmp_path, definition, problem):
+    with pytest.raises(p2pledger.InvalidInput, match=problem):
+        Sandbox(["alice"], application=write_models(tmp_path, definition))
