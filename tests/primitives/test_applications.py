@@ -4,6 +4,7 @@ import copy
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
+import pydantic
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -91,3 +92,15 @@ def test_a_mistake_in_a_class_is_explained(method, message):
     source = f"from p2pledger.application import *\nclass Counter(Application):\n @transaction\n {method}"
     with pytest.raises(InvalidInput, match=message):
         load_code(source.encode(), "Counter", "counter.py")
+
+
+def test_a_front_end_shares_a_model_with_an_account():
+    class Grant(pydantic.BaseModel):
+        owner: Account
+
+    grant = Grant.model_validate_json(text := '{"owner":"' + "ab" * 32 + '"}')
+    assert (type(grant.owner), grant.model_dump_json()) == (Account, text)
+    assert Grant(owner=grant.owner) == grant
+    assert Grant.model_json_schema(mode="serialization")["properties"]["owner"]["type"] == "string"
+    with pytest.raises(pydantic.ValidationError):
+        Grant(owner="alice")

@@ -14,12 +14,20 @@ from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.validation import Sandbox
 from tests.market.features.applications import snippets
+from tests.market.features.applications.grain.silo import Silo
 
 HEAD = "import contextlib, functools, json, re\nfrom p2pledger.application import *\n"
 HUGE = 30_000_000_000_000
 ARGUMENTS = {
     **dict.fromkeys([*snippets.ORDINARY, *snippets.ORDERED, *snippets.STATEFUL, *snippets.UNREPEATABLE], 100),
     **dict.fromkeys(snippets.ENDLESS, HUGE),
+}
+LOT = {"serial": "L1", "tonnes": "2.50", "harvested": "2026-08-01", "inspected": "2026-08-02T12:00:00+02:00"}
+LOT |= {"origin": {"farm": "Åby"}, "readers": ["alice", "bob"], "shares": {"bob": 10**30}, "samples": ["-0.1"]}
+TYPED_CALLS = {
+    "lodge": {"lot": LOT},
+    "ship_in": {"serial": "L1"},
+    "authorise": {"agent": "bob", "buyer": "bob", "purpose": "sell", "tokens": 2**200},
 }
 METHODS = {body: f"run_{number}" for number, body in enumerate(ARGUMENTS)}
 
@@ -55,6 +63,10 @@ def record_transcript(python):
             steps = count_steps(sandbox, body)
             sandbox.execute(sandbox.build([sandbox.sign_call(METHODS[body], by="alice", n=n)]))
             lines[body] = [*steps, sandbox.state.root().hex()]
+        silo = Sandbox(["alice", "bob"], application=Silo, check_determinism=False)
+        for method, arguments in TYPED_CALLS.items():
+            silo.call(method, by="alice", **arguments)
+            lines[method] = [silo._outcome.application_usage.steps[method], "ok", silo.state.root().hex()]
         return lines
 
 
