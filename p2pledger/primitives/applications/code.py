@@ -99,7 +99,8 @@ def _load_class(source: bytes, name: str, path: str, *, is_metered: bool) -> App
         raise InvalidInput(what, where=path, why=why, code="bad_application")
     if type(kind.replaces) is not str or not re.fullmatch("([0-9a-f]{64})?", kind.replaces):
         raise InvalidInput(f"{name}.replaces must be 64 hexadecimal digits", where=path, code="bad_application")
-    methods, replaces = methods_of(kind, loaded.arithmetic), bytes.fromhex(kind.replaces)
+    methods = methods_of(kind, loaded.arithmetic, modules, is_metered=is_metered)
+    replaces = bytes.fromhex(kind.replaces)
     instance, requirements = kind(), _requirements(modules, path)
     sealed = seal(modules, instance) if is_metered else None
     for variable, value in (sealed or {}).values():

@@ -5,9 +5,8 @@ from __future__ import annotations
 import decimal
 import functools
 import inspect
-import sys
 from collections.abc import Callable, Mapping, Sequence
-from types import MappingProxyType
+from types import MappingProxyType, ModuleType
 from typing import Any, ClassVar, Concatenate, Final, Literal, NoReturn, ParamSpec, Protocol, TypeVar, cast, overload
 
 from p2pledger.primitives.applications.annotations import is_basic, record_types_in, type_of
@@ -180,13 +179,12 @@ def run_method(
     return run_isolated(lambda: method.function(instance, context, **arguments), method.arithmetic, meter)
 
 
-def methods_of(kind: type[Application], arithmetic: decimal.Context) -> dict[str, Method]:
+def methods_of(
+    kind: type[Application], arithmetic: decimal.Context, modules: Sequence[ModuleType], *, is_metered: bool
+) -> dict[str, Method]:
     """Return a class's marked methods and hooks by name. Raises InvalidInput ``bad_application`` for a mistake."""
     if kind.__init__ is not object.__init__:
         raise _bad_method(kind, "__init__", "an application has no constructor", "Write its first state in setup")
-    version = kind.__module__.partition(".")[0]
-    modules = [module for name, module in list(sys.modules.items()) if name.partition(".")[0] == version]
-    is_metered = "_metered_" in version
     methods, records = {}, record_types_in(modules) if is_metered else {}
     for name in dir(kind):
         member = inspect.getattr_static(kind, name)
