@@ -211,33 +211,37 @@ def find(
     from p2pledger.client.api.outcomes import Outcome
     from p2pledger.client.api.sending.idempotency import find_outcomes
     from p2pledger.client.api.sending.key_routes import fetch_key_holder
-    from p2pledger.primitives.responses.approvals import ApprovalSteps
+    from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalSteps
     from p2pledger.primitives.responses.idempotency import KeyHolder
 
     remote = RemoteNetwork(common.directory)
     account, reader = remote.consortium.account(who), remote.member_if_local(who)
 
-    async def run() -> tuple[list[Outcome], KeyHolder, str]:
+    async def run() -> tuple[list[Outcome], KeyHolder, ApprovalLine | None]:
         async with remote.connect(reader, common.node) as client:
             at_ms, _ = await client.signing_clock.signing_times()
             found = await find_outcomes(client, account, key, at_ms)
             holder = await fetch_key_holder(client, account, key)
             if not holder.request:
-                return found, holder, ""
+                return found, holder, None
             answer = await client.view(ApprovalSteps, "approval", bytes.fromhex(holder.request), b"")
-            return found, holder, answer.statement.request.status
+            return found, holder, answer.statement.request
 
-    found, holder, status = trio.run(run)
+    found, holder, request = trio.run(run)
+    status, executed_count = (request.status, request.executed_count) if request else ("", 0)
     if common.as_json:
         lines = [{"id": x.id.hex(), "height": x.height, "time_ms": x.time_ms, "objects": x.objects} for x in found]
         held = {"held_by_draft": holder.draft, "held_by_request": holder.request}
-        emit("p2pledger.tx_find/1", {"outcomes": lines, **held, "request_status": status})
+        progress = {"request_status": status, "request_executed_count": executed_count}
+        emit("p2pledger.tx_find/1", {"outcomes": lines, **held, **progress})
     else:
         texts = [f"final at height {x.height}  {x.id.hex()}" + (x.made and f"\nmade  {x.made}") for x in found]
         if holder.draft:
             texts.append(f"final as a draft  {holder.draft}")
-        if holder.request:
-            texts.append(f"{status} as an approval request  {holder.request}")
+        if request:
+            part = f", with {executed_count:,} of {request.step_count:,} steps executed"
+            is_partial = 0 < executed_count < request.step_count
+            texts.append(f"{status} as an approval request{part if is_partial else ''}  {holder.request}")
         print("\n".join(texts) or "unknown: it may be pending, refused, never sent, or expired")
     if not (found or holder.draft or status == "executed"):
         raise SystemExit(1)

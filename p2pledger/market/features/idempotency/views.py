@@ -42,7 +42,8 @@ def key_holder(read: Reading, fields: Fields) -> KeyHolder:
     """The draft or the approval request that holds an account's idempotency key, given as its digest."""
     account, key = fields.binary("account", 32), fields.binary("key", most=DIGEST_BYTES).ljust(DIGEST_BYTES, b"\0")
     read.scope.require("the idempotency keys of", [account])
-    if not (held := read.books.row(HeldKey, HeldKey.key_of(read.books, account, key))):
+    held = read.books.row(HeldKey, HeldKey.key_of(read.books, account, key))
+    if not held or not read.scope.may_read(signer_of(read.books, account)):  # A sub-account's keys are its broker's.
         return KeyHolder("", "")
     return KeyHolder("", held.holder.hex()) if held.is_request else KeyHolder(held.holder.hex(), "")
 

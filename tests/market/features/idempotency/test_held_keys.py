@@ -10,10 +10,13 @@ from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
 from p2pledger.primitives.market.drafts import REFERENCE_KEY_PREFIX, ExecuteDraft, StampDraft
+from p2pledger.primitives.responses.idempotency import KeyHolder
 from p2pledger.primitives.responses.keys import DraftLine
+from tests.market.closing import close
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.drafts.drafts import posting
-from tests.market.market_world import CASH, DAY_MS, account, founded
+from tests.market.features.parties.customers import BROKER, open_sub, with_customer
+from tests.market.market_world import BOND, CASH, DAY_MS, account, founded
 from tests.market.reading.queries import seen
 from tests.market.small_market import key
 
@@ -206,3 +209,11 @@ def test_joint_owners_must_sign_and_need_an_author_and_a_key():
     world.refuse("unauthorised", [PAYMENT, stamp], "alice")
     for changes in {"by": b""}, {"idempotency_key": b"short"}, {"by": b"", "joint_owners": ()}:
         world.refuse("bad_draft", [PAYMENT, replace(stamp, **changes)], "alice", "bob")
+
+
+def test_a_customer_does_not_learn_who_holds_its_brokers_key():
+    hers = open_sub(world := with_customer())
+    close(world)
+    world.do([Transfer(hers, BOB, BOND, 1), StampDraft(bytes(16), world.now_ms, BROKER, KEY)], "broker")
+    holders = [seen(world, KeyHolder, "key_holder", hers, KEY, reader=name) for name in ("broker", "carol")]
+    assert [bool(each.draft) for each in holders] == [True, False]
