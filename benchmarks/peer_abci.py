@@ -39,7 +39,7 @@ from abci_tickets import HEAD_BYTES, TICKETS
 from p2pledger.cli.output import echo
 from p2pledger.engine.directory.applications import read_application
 from p2pledger.engine.system import cpu_model
-from p2pledger.lab.application_calls import draw_calls
+from p2pledger.lab.application_calls import Workload
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import commit_of
 from p2pledger.lab.bench.runner import fresh_run
@@ -77,7 +77,9 @@ def our_run(plan: Plan) -> Mapping[str, Any]:
 
 def peer_run(programs: Path, plan: Plan) -> Mapping[str, Any]:
     keys, transactions = [Keypair.generate() for _ in range(8)], []
-    for number, call in enumerate(draw_calls(read_application(TICKETS), 1, len(plan.moments()))):
+    workload = Workload(read_application(TICKETS), plan.seed, count := len(plan.moments()))
+    for number in range(count):
+        call = workload.take().operation
         key, head = keys[number % len(keys)], b"%0*d=" % (HEAD_BYTES - 1, number)
         body = msgpack.packb([key.public_key, call.method, call.arguments, sum(each.amount for each in call.payments)])
         transactions.append(b64encode(head + key.sign(head + body) + body).decode())

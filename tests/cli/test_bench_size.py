@@ -25,6 +25,7 @@ from p2pledger.lab.bench.settlement_run import Plan, trades_for
 from p2pledger.lab.bench.size.links import has_latency, in_local_order, with_round_trips
 from p2pledger.lab.sim.timed import Costs
 from p2pledger.primitives.errors import P2PLedgerError
+from tests.lab import registry
 from tests.lab.bench.sample_results import MACHINE
 from tests.lab.bench.surfaces import Surface
 
@@ -552,3 +553,17 @@ def test_sigterm_leaves_the_first_finding_and_a_page(tmp_path, monkeypatch):
     assert (process.returncode, "Traceback" in rest) == (130, False)
     assert "At 20 trades a second" in (tmp_path / "out/report.html").read_text(encoding="utf-8")
     assert list(scratch.iterdir()) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("options", "is_safe"), [("", True), ("--set block_bytes=1048576", False)])
+def test_no_block_above_the_safe_one_is_recommended(size, network, options, is_safe):
+    done = size(f"--application {registry.__file__}:Unmetered --set view_timeout_ms=100 --out out --json {options}")
+    found, safe = done.values, done.values["safe_block"]
+    assert safe["cpu_ms"] <= safe["half_view_ms"] == 50
+    assert (found["recommended"]["block_bytes"] <= safe["size_bytes"]) == is_safe
+    assert ("is not safe" in found["findings"]["Largest safe block"]) != is_safe
+    assert ("max_batch_bytes" in found["genesis_options"]) == is_safe
+    for plan in network.plans:
+        plan.cluster_parameters().check()
+    assert "<td>stretch</td>" in Path("out/report.html").read_text(encoding="utf-8")

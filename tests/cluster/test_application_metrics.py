@@ -47,7 +47,7 @@ def test_a_node_counts_calls_rejections_and_time_by_method(tmp_path):
     }
     assert samples["trial_refusals_total", "put", "rejected"] == 1
     assert 600 < samples["steps_total", "put"] < 4_000
-    assert 0 < samples["cpu_seconds_total", "put"] < 1
+    assert 0 < samples["seconds_total", "put"] < 1
     assert "secret" not in page
     assert "too_early" not in page
 

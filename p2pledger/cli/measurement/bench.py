@@ -460,10 +460,10 @@ def bench_finality(
     from p2pledger.lab.bench.finality import Settings, measure_finality
     from p2pledger.lab.bench.settlement_run import Plan
 
-    local = read_plan(start, network, validators, engine, can_vote=True)
-    workload = workload_or_application(workload, application)
+    chosen = workload_or_application(context, workload, application)
+    local = read_plan(start, network, validators, engine, can_vote=True, workload=chosen)
     plan = Plan(
-        workload,
+        chosen or workload,
         "1",
         seconds,
         warmup,
@@ -539,6 +539,7 @@ def bench_gossip(
 @app.command("capacity")
 @benchmark_command
 def bench_capacity(
+    context: typer.Context,
     quick: Annotated[
         bool, typer.Option("--quick", help="Use short probes, which give indicative results in minutes.")
     ] = False,
@@ -567,6 +568,7 @@ def bench_capacity(
     as_json: JsonOption = False,
     set_options: SetOption = None,
     start: FromOption = None,
+    application: ApplicationOption = "",
 ) -> None:
     """Measure the largest block, its throughput and the bottleneck.
 
@@ -591,7 +593,8 @@ def bench_capacity(
     if sizes and not all(part.strip().isdecimal() for part in sizes.split(",")):
         raise InvalidInput("--sizes must be numbers of bytes", hint="Such as 100000,1000000", code="usage")
     numbers = tuple(int(part) for part in sizes.split(",")) if sizes else DEFAULT_SIZES
-    local = read_plan(start, network, validators, engine)
+    chosen = workload_or_application(context, workload, application)
+    local = read_plan(start, network, validators, engine, workload=chosen)
     links = FOUR_REGIONS if local.validators == 4 and not (network or start) else local.links
     overrides = read_overrides(set_options)
     paced = interval_parameters(engine, interval) if interval else {}
@@ -602,7 +605,7 @@ def bench_capacity(
             code="usage",
         )
     plan = Plan(
-        workload,
+        chosen or workload,
         validators=local.validators,
         engine=engine,
         seed=seed,

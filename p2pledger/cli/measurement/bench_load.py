@@ -20,6 +20,7 @@ from p2pledger.cli.measurement.bench_options import (
     folder_of,
     measure_into,
     show,
+    workload_or_application,
 )
 from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
 from p2pledger.cli.output import ExitCode, echo
@@ -28,6 +29,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 @benchmark_command
 def load(
+    context: typer.Context,
     directory: Annotated[
         Path,
         typer.Option(
@@ -85,12 +87,17 @@ def load(
     seed: SeedOption = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
+    application: Annotated[
+        str,
+        typer.Option("--application", metavar="FILE:CLASS", help="Call the network's application with this workload."),
+    ] = "",
 ) -> None:
     """Load a running network, and measure the time to finality.
 
     Trades run between 16 new accounts for each run, in a test security and the test money XTS. These are defined in the
     directory's own register, and stay on the ledger with the accounts. Only a workload with its own set-up can move
-    other holdings. The member pays the network's fees, if it has any.
+    other holdings. The member pays the network's fees, if it has any. With --application, the calls change the
+    application's real state, and their signers pay from their own holdings.
 
     \b
     Examples: p2pledger bench load --rates 100,500 --runs 3
@@ -112,6 +119,7 @@ def load(
     start_ms, ask = None if start in ("", "-") else _read_start_ms(start), _request_start_ms if start == "-" else None
     target = Target(directory, tuple(nodes or ()), number, count, start_ms, every, ask)
     ways = arrivals or [f"fixed:{rate.strip()}" for rate in rates.split(",")]
+    workload = workload_or_application(context, workload, application) or workload
     plan = Plan(workload, ways[0], seconds, warmup, limit, seed=seed, tries_again=retries)
     folder = folder_of("load" if count == 1 else f"load-{number}of{count}", out)
     settings = Settings(tuple(ways), runs, plan)

@@ -78,11 +78,11 @@ WorkloadOption = Annotated[
 ]
 
 
-def workload_or_application(workload: str, application: str) -> str:
-    """Return the name of the workload that --workload or --application asks for."""
-    from p2pledger.primitives.errors import InvalidInput
-
-    if application and workload != "dvp":
+def workload_or_application(context: typer.Context, workload: str, application: str) -> str:
+    """Return the name of the workload that --workload or --application asks for, or "" if neither is given."""
+    source = context.get_parameter_source("workload")
+    workload = "" if source is None or source.name == "DEFAULT" else workload
+    if application and workload:
         raise InvalidInput("--application has a workload of its own", hint="Leave out --workload", code="usage")
     return f"application:{application}" if application else workload
 
@@ -105,15 +105,28 @@ def read_network(path: Path) -> str:
 
 
 def read_plan(
-    start: Path | None, network: Path | None, validators: int | None, engine: str = "simplex", *, can_vote: bool = False
+    start: Path | None,
+    network: Path | None,
+    validators: int | None,
+    engine: str = "simplex",
+    *,
+    can_vote: bool = False,
+    workload: str | None = None,
 ) -> NetworkPlan:
-    """Read --from, --network and --validators. Unless the benchmark ``can_vote``, omit what only a vote can set."""
-    from p2pledger.lab.bench.network_plan import plan_network
+    """Read --from, --network and --validators. Unless the benchmark ``can_vote``, omit what only a vote can set.
+
+    ``workload`` is the result of ``workload_or_application``, or None if the benchmark takes no application.
+    """
+    from p2pledger.lab.bench.network_plan import plan_network, require_workload_for
     from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 
     if start is not None and engine != "simplex":
         raise InvalidInput(f"--from cannot be used with --engine {engine}", why="it copies simplex only", code="usage")
     plan = plan_network(start, "" if network is None else read_network(network), validators)
+    if workload == "":
+        require_workload_for(plan)
+    elif workload is None and plan.application:
+        echo(wrap(f"warning: this benchmark does not run the network's application {plan.application}"))
     if plan.origin:
         echo(wrap(f"starting from {plan.origin}, with {counted(plan.validators, 'validator')}"))
     if not can_vote and (omitted := plan.parameters.keys() & VOTE_ONLY_PARAMETERS):

@@ -23,6 +23,7 @@ from p2pledger.cli.measurement.bench_options import (
     read_plan,
     workload_or_application,
 )
+from p2pledger.cli.measurement.tables import table
 from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import ExitCode, echo
 from p2pledger.cli.shared.fitting import terminal_width, wrap
@@ -86,7 +87,7 @@ def size(
 
     It runs temporary local clusters, and writes a page with the conclusion and plots. With --from it also reads a
     running network's round trips, but sends it no load. --set fixes a parameter. Exit code 1 unless the goal is met.
-    See 'p2pledger docs sizing'.
+    With --application it first finds the largest safe block. See 'p2pledger docs sizing'.
 
     \b
     Examples: p2pledger bench size
@@ -97,11 +98,11 @@ def size(
     from p2pledger.engine.server.loop.resources import processor_count
     from p2pledger.lab.bench.size.run import size_network
 
-    workload = workload_or_application(workload, application)
-    goal = _read_network(start, network, regions, validators)
+    chosen = workload_or_application(context, workload, application)
+    goal = _read_network(start, network, regions, validators, chosen)
     if predict is None:
         predict = goal.validators > min(MAX_VALIDATORS, _VALIDATORS_PER_CORE * processor_count())
-    goal = replace(goal, rate=rate, objective_ms=objective, workload=workload, budget_s=budget)
+    goal = replace(goal, rate=rate, objective_ms=objective, workload=chosen or workload, budget_s=budget)
     source = context.get_parameter_source("hold")
     goal = replace(goal, hold_s=hold, may_shorten_hold=source is not None and source.name == "DEFAULT")
     goal = replace(goal, is_predicted=predict, fixed=read_overrides(set_options), seed=seed)
@@ -114,7 +115,7 @@ def size(
 def show_answer(results: Results, as_json: bool) -> None:
     """Print a finished sizing, and exit with code 1 unless its goal is met."""
     from p2pledger.lab.bench.report import write_report
-    from p2pledger.lab.bench.size.page import COMMANDS
+    from p2pledger.lab.bench.size.page import COMMANDS, METHOD_HEADINGS, METHODS_TITLE, method_table
 
     summary = results.summary
     if as_json:
@@ -122,6 +123,8 @@ def show_answer(results: Results, as_json: bool) -> None:
     else:
         findings = (f"{topic}. {text}" for topic, text in summary["findings"].items())
         print(wrap("\n\n".join((summary["verdict"], f"{results.note}.", *findings))))
+        if summary.get("safe_block"):
+            print(f"\n{METHODS_TITLE}:\n{table(*method_table(summary), right=METHOD_HEADINGS[1:])}")
         for name in filter(summary.get, COMMANDS):
             line = f"  {summary[name]}"
             print(f"\n{wrap(COMMANDS[name])}")
@@ -131,7 +134,9 @@ def show_answer(results: Results, as_json: bool) -> None:
         raise SystemExit(ExitCode.FAILED)
 
 
-def _read_network(start: Path | None, network: Path | None, regions: str | None, validators: int | None) -> Goal:
+def _read_network(
+    start: Path | None, network: Path | None, regions: str | None, validators: int | None, workload: str
+) -> Goal:
     """Return a question about the network that the options describe."""
     from p2pledger.client.access.consortium import MAX_VALIDATORS, validator_names
     from p2pledger.client.access.directory import is_institution
@@ -158,7 +163,7 @@ def _read_network(start: Path | None, network: Path | None, regions: str | None,
         if set(topology.nodes) != set(validator_names(max(4, len(topology.nodes)))):
             topology = links.with_all_nodes(topology, goal.validators)
     else:
-        plan = read_plan(start, network, None, can_vote=True)
+        plan = read_plan(start, network, None, can_vote=True, workload=workload)
         names, count = links.in_local_order(plan.names), validators or plan.validators
         trips_us = links.read_round_trips(start, names) if start.is_dir() and not links.has_latency(topology) else {}
         if plan.links and (topology.nodes or not topology.regions):

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from p2pledger.lab.sim.evidence import Violation
     from p2pledger.lab.sim.run import Outcome
 
+_MAX_OUTCOMES: Final = 8
 PlantOption = Annotated[
     str, typer.Option("--plant", metavar="FAULT", help="Inject a known bug, to test that the checks find it.")
 ]
@@ -94,7 +97,8 @@ def run(
 ) -> None:
     """Run seeded simulations, and check their invariants.
 
-    It checks agreement, conservation and progress. Exit code 1 on a violation.
+    It checks agreement, conservation and progress. Exit code 1 on a violation, or if no call of an application
+    succeeds.
 
     \b
     Examples: p2pledger bench sim run --seed 7
@@ -133,6 +137,9 @@ def run(
             for line in _lines(outcome):
                 echo(wrap(line))
     violations = [violation for outcome in outcomes for violation in outcome.violations]
+    calls = Counter[tuple[str, str]]()
+    for outcome in outcomes:
+        calls.update({(method, text): count for method, text, count in outcome.calls})
     if as_json:
         emit(
             "p2pledger.sim/1",
@@ -142,6 +149,7 @@ def run(
                 "seconds": seconds,
                 "violations": _listed(violations),
                 "failures": _listed(violations),
+                **({"calls": _call_rows(calls)} if application else {}),
                 "runs": [
                     {
                         "seed": outcome.seed,
@@ -158,8 +166,9 @@ def run(
             },
         )
     else:
+        _print_calls(calls)
         print(f"{counted(len(outcomes), 'world')}, {counted(len(violations), 'violation')}")
-    if violations:
+    if violations or (application and _report_no_success(calls)):
         raise SystemExit(1)
 
 
@@ -323,9 +332,9 @@ def campaign(
     scenario = Scenario.draw(0, **{name: value for name, value in asdict(orders).items() if name != "application"})
     if application:  # Like the draw, this refuses before any process starts.
         from p2pledger.engine.directory.applications import read_application
-        from p2pledger.lab.sim.application import ApplicationMarket, for_application
+        from p2pledger.lab.sim.application import for_application
 
-        ApplicationMarket(for_application(scenario), read_application(application))
+        for_application(scenario, read_application(application))
     again = f"--engine {engine}" + (f" --plant {plant}" if plant else "") + (" --beyond" if beyond else "")
     again += f" --seconds {seconds}" if seconds is not None else ""
     again += f" --rules {rules}" if rules is not None else ""
@@ -351,17 +360,52 @@ def campaign(
                 "failures": _listed(report.violations),
                 "seeds_per_s": round(progress.seeds_per_s, 3),
                 "simulated_hours": round(hours, 3),
+                **({"calls": _call_rows(report.calls)} if application else {}),
             },
         )
     else:
+        _print_calls(report.calls)
         worlds, violations = counted(report.done, "world"), counted(len(report.violations), "violation")
         print(
             wrap(f"{engine}: {worlds}, {violations}, {progress.seeds_per_s:,.1f} seeds/s, {hours:,.1f} simulated hours")
         )
     if report.interrupted:
         raise SystemExit(ExitCode.INTERRUPTED)
-    if report.violations:
+    if report.violations or (application and _report_no_success(report.calls)):
         raise SystemExit(1)
+
+
+def _call_rows(calls: Mapping[tuple[str, str], int]) -> list[dict[str, str | int]]:
+    """Return the calls by method, each with its successes first and then its commonest refusals."""
+    ordered = sorted(calls.items(), key=lambda item: (item[0][0], item[0][1] != "ok", -item[1], item[0][1]))
+    return [{"method": method, "outcome": outcome, "calls": count} for (method, outcome), count in ordered]
+
+
+def _print_calls(calls: Mapping[tuple[str, str], int]) -> None:
+    """Print the outcomes by method. A reason may differ for each call, so rare ones share a line."""
+    lines = []
+    for method, group in groupby(_call_rows(calls), lambda row: row["method"]):
+        rows = list(group)
+        lines += [(method, row["outcome"], f"{row['calls']:,}") for row in rows[:_MAX_OUTCOMES]]
+        if rest := sum(int(row["calls"]) for row in rows[_MAX_OUTCOMES:]):
+            lines.append((method, "other refusals", f"{rest:,}"))
+    if lines:
+        print(table(("method", "outcome", "calls"), lines, right=["calls"]))
+
+
+def _report_no_success(calls: Mapping[tuple[str, str], int]) -> bool:
+    """Name the methods that were called in vain, and return whether that holds for all."""
+    succeeded = {method for method, outcome in calls if outcome == "ok"}
+    if not succeeded:
+        echo(
+            wrap(
+                "failed: no call has succeeded, so nothing was tested. 'p2pledger docs reference/applications' shows "
+                "how a workload chooses its signers and prepares data"
+            )
+        )
+    elif untested := sorted({method for method, _ in calls} - succeeded):
+        echo(wrap(f"warning: no call of {', '.join(untested)} has succeeded"))
+    return not succeeded
 
 
 def _print_progress(progress: Progress) -> None:

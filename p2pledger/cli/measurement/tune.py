@@ -20,8 +20,9 @@ from p2pledger.cli.measurement.bench_options import (
     print_results,
     read_network,
     read_plan,
+    workload_or_application,
 )
-from p2pledger.cli.options import JsonOption
+from p2pledger.cli.options import ApplicationOption, JsonOption
 from p2pledger.cli.output import ExitCode
 from p2pledger.cli.shared.fitting import wrap
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
@@ -29,7 +30,8 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 
 @benchmark_command
 def tune(
-    rate: Annotated[float, typer.Option("--rate", help="Trades per second.")],
+    context: typer.Context,
+    rate: Annotated[float, typer.Option("--rate", help="Trades or calls per second.")],
     objective: Annotated[float, typer.Option("--objective", metavar="MS", help="The latency objective.")],
     percentile: Annotated[
         float, typer.Option("--percentile", help="The percentage of trades that must meet the objective.")
@@ -48,6 +50,7 @@ def tune(
     out: OutOption = None,
     as_json: JsonOption = False,
     start: FromOption = None,
+    application: ApplicationOption = "",
 ) -> None:
     """Search block size, block interval and batch delay for the lowest latency at a rate.
 
@@ -63,8 +66,9 @@ def tune(
     from p2pledger.lab.bench import tune as tuning
 
     given = {"validators": validators, "network": network and read_network(network), "proposer": by}
+    given["workload"] = workload_or_application(context, workload, application)
     options: dict[str, Any] = {name: value for name, value in given.items() if value}
-    options |= {"percentile": percentile, "budget_s": budget, "workload": workload, "arrivals": arrivals}
+    options |= {"percentile": percentile, "budget_s": budget, "arrivals": arrivals}
     options |= {"fixed": read_overrides(set_options), "seed": seed}
     if start is None:
         options["network"] = read_plan(None, network, validators).links

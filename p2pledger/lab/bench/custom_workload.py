@@ -28,7 +28,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from p2pledger.lab.bench.application_workload import application_of, script_for
+from p2pledger.lab.bench.application_workload import PREFIX, application_of
 from p2pledger.lab.bench.user_modules import load_module
 from p2pledger.lab.load.tape import tape_files
 from p2pledger.lab.load.trades import Trade, World
@@ -42,10 +42,8 @@ Script: TypeAlias = Callable[[Setup], AsyncGenerator[Request, None]]
 
 def script_of(name: str) -> Script | None:
     """Return the script of this name, or None for any other workload."""
-    if code := application_of(name):
-        return script_for(code)
     module, _, function = name.rpartition(":")
-    if not (module and function) or name.startswith(("tape:", "file:")):
+    if not (module and function) or name.startswith(("tape:", "file:", PREFIX)):
         return None
     with user_code(name):
         found = _function_of(module, function)
@@ -53,6 +51,11 @@ def script_of(name: str) -> Script | None:
         return None
     _require_parameters(name, found, "setup")
     return found
+
+
+def is_scripted(name: str) -> bool:
+    """Return whether a workload has a set-up and transactions of its own, rather than trades."""
+    return name.startswith(PREFIX) or script_of(name) is not None
 
 
 def digest_of(name: str) -> str:

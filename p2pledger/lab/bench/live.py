@@ -1,7 +1,8 @@
 """``p2pledger bench load``: open-loop load on a running network, reached through a directory.
 
 The network may be a real one, so the load stays apart from its business. A workload of trades runs between new test
-accounts, in test assets; only a user's script can name anything else. No node is started, stopped or recounted.
+accounts, in test assets; only a user's script or application can touch anything else.
+No node is started, stopped or recounted.
 
 The results have the format of ``bench finality``. ``arguments["load"]`` identifies the network and the generator, and
 each run has its ``start_ms``, so that ``merge.py`` can join the results of generators that ran together.
@@ -29,9 +30,12 @@ from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.client.api.sending.business_rules import require_business_rules
+from p2pledger.engine.directory.applications import require_application
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.lab.bench.application_workload import PREFIX, calls_of
+from p2pledger.lab.bench.call_desk import CallDesk
 from p2pledger.lab.bench.custom_workload import Script, script_of
 from p2pledger.lab.bench.finality import Settings, finish, rows_of
 from p2pledger.lab.bench.machine import describe_machine
@@ -44,6 +48,7 @@ from p2pledger.lab.bench.settlement_run import (
     SLOT_S,
     Plan,
     Run,
+    faults_of,
     measure_cores,
     moments_of,
     run_of,
@@ -82,6 +87,7 @@ _OPENING_AMOUNT: Final = 10**12
 """The opening amount of each test asset for each account. The supply has room for 10,000 runs."""
 _SEEDS_APART: Final = 100_000
 """The distance between the seeds of two generators. One generator's runs have consecutive seeds."""
+_NUMBERS_APART: Final = 10**9
 _CONNECT_AHEAD_S: Final = 3.0
 _CONNECT_WITHIN_S: Final = 30.0
 _ANSWER_WITHIN_S: Final = 5.0
@@ -155,6 +161,8 @@ async def measure_load(
     starts_ms = target.starts_ms(settings.plans())
     network = _Network(target)
     genesis = network.remote.consortium.genesis
+    if settings.plan.workload.startswith(PREFIX):
+        require_application(genesis)
     await network.choose_nodes()
     async with network.connect() as client:
         await require_business_rules(client)
@@ -266,15 +274,14 @@ class _Network:
     ) -> None:
         """Set up, sign and measure one run, and add it to the results."""
         count, target = sum(1 for _ in moments_of(plan)), self._target
-        script = script_of(plan.workload) or _between_test_accounts(trades_for(plan, count))
         async with self.connect() as client:
             ledger = WorkloadLedger(client, self.remote.consortium.member_keys.values(), self.remote.ahead_ms)
             setup = Setup(
                 ledger, self.member, random.Random(plan.seed), count, echo, target.generator, target.generators
             )
-            desk, validity_s = RequestDesk(plan.workload, script, setup), _validity_s(plan, client.genesis)
+            desk, validity_s = await self._desk_for(plan, setup), _validity_s(plan, client.genesis)
             signed = sum(1 for _ in takewhile(lambda due_s: due_s < validity_s, moments_of(plan)))
-            ahead_s = max(_MIN_SIGNED_AHEAD_S, min(validity_s / 8, _MAX_SIGNED_AHEAD_S))
+            ahead_s = min(desk.max_ahead_s, max(_MIN_SIGNED_AHEAD_S, min(validity_s / 8, _MAX_SIGNED_AHEAD_S)))
             async with desk.orders(results.folder, signed=signed) as orders:
                 first_block = await _first_block(client)
                 gc.collect()
@@ -287,6 +294,16 @@ class _Network:
                 created = {"assets": setup.assets, "accounts": list(setup.accounts)}
                 results.add_run({**run.values(), "start_ms": opened_ms, "first_block": first_block, **created})
                 results.keep(rows_of(list(results.runs())))
+
+    async def _desk_for(self, plan: Plan, setup: Setup) -> RequestDesk:
+        if (calls := calls_of(plan.workload, plan.seed)) is None:
+            script = script_of(plan.workload) or _between_test_accounts(trades_for(plan, setup.count))
+            return RequestDesk(plan.workload, script, setup)
+        # The state outlasts the run, so no other run or generator may get the same numbers.
+        first_number = int(setup.tag[:8], 16) * _NUMBERS_APART
+        calls.use_network(list(self.remote.consortium.member_keys), (await setup.ledger.names()).decimals, first_number)
+        setup.say(f"calling the network's application as {', '.join(calls.members)}, who pay from their own holdings")
+        return CallDesk(plan.workload, calls, setup)
 
     async def _measure(
         self,
@@ -339,14 +356,15 @@ class _Network:
                 others.start_soon(measure_cores, {"generator": os.getpid()}, plan, load, cores)
                 nursery.start_soon(sample_series, load, plan, tally, series, progress)
                 nursery.start_soon(_require_opening, load)
-                nursery.start_soon(self._follow_height, desk, ahead_s / 4)
+                nursery.start_soon(self._follow_height, desk, max(ahead_s, _MIN_SIGNED_AHEAD_S) / 4)
+                nursery.start_soon(desk.follow, load)
                 nursery.start_soon(note_first_height)
                 with ahead_of_others(), pause_collector():
                     await load.run(None if start_ms is None else start_ms / 1000 - offset_s)
                 nursery.cancel_scope.cancel()
         blocks = max(0, load.last_height - height)
         await self._find_late(load, plan.limit_s)
-        faults = tally.faults()
+        faults = faults_of(plan, tally)
         if expired := tally.rejected[Reason.EXPIRED.title]:
             faults.append(f"{expired:,} transactions expired: they were not executed within the replay window")
         run = run_of(plan, load, tally, series, (), tuple(faults), blocks, 0, ())

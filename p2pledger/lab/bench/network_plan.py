@@ -52,6 +52,7 @@ class NetworkPlan:
     """``links`` is the text of a manifest with a local cluster's names.
 
     A copy has its ``origin`` in words, and the ``names`` and ``weights`` of the original's validators.
+    ``application`` is the class in the original's genesis, if any.
     """
 
     validators: int
@@ -60,6 +61,7 @@ class NetworkPlan:
     origin: str = ""
     names: tuple[str, ...] = ()
     weights: dict[str, int] = field(default_factory=dict)
+    application: str = ""
 
 
 @contextmanager
@@ -122,7 +124,18 @@ def plan_network(path: Path | None, links: str = "", validators: int | None = No
         links = manifest_text(path / NETWORK_FILE)
     count = len(names) if validators is None else validators
     links = links and _local_links(Topology.parse(links), names, count).to_manifest()
-    return NetworkPlan(count, links, start, origin, tuple(names), weights)
+    application = genesis.application.name if genesis.application else ""
+    return NetworkPlan(count, links, start, origin, tuple(names), weights, application)
+
+
+def require_workload_for(plan: NetworkPlan) -> None:
+    """Raise InvalidInput if the original runs an application, which the default workload of trades would leave out."""
+    if plan.application:
+        raise InvalidInput(
+            f"this network runs the application {plan.application}, and the default workload has only trades",
+            hint="Add --application FILE:CLASS to measure it, or --workload dvp to measure trades",
+            code="usage",
+        )
 
 
 def _genesis(path: Path) -> Genesis:

@@ -14,6 +14,7 @@ import os
 from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from itertools import islice
+from math import inf
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,6 +26,7 @@ from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.client.api.sending.submissions import split_into_messages
 from p2pledger.lab.bench.custom_workload import Script, user_code
 from p2pledger.lab.bench.order_desk import NO_TRADE
+from p2pledger.lab.load.generator import Generator
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.workload import Request, Setup
@@ -79,8 +81,11 @@ class WorkloadLedger(Ledger):
 class RequestDesk:
     """Prepares and signs the requests of one run of a user's workload.
 
-    While taking requests, the caller must keep ``height`` at the ledger's final height.
+    While taking requests, the caller must keep ``height`` at the ledger's final height. It must take none earlier than
+    ``max_ahead_s`` before it is due.
     """
+
+    max_ahead_s = inf
 
     def __init__(self, name: str, script: Script, setup: Setup) -> None:
         assert isinstance(setup.ledger, WorkloadLedger)
@@ -108,6 +113,9 @@ class RequestDesk:
         finally:
             with user_code(self._name, self._script):
                 await requests.aclose()
+
+    async def follow(self, load: Generator) -> None:
+        """Learn the outcomes on which later orders depend, while the load runs. A script has none."""
 
     def _valid(self, order: Order) -> Order:
         """Return the order unchanged if more than half of its validity is left; otherwise renew and sign it."""

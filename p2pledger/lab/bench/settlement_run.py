@@ -22,7 +22,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from itertools import islice
-from math import ceil, floor, isfinite
+from math import ceil, floor, inf, isfinite
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -37,11 +37,13 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
+from p2pledger.lab.application_calls import Workload
 from p2pledger.lab.bench.application_workload import PREFIX as APPLICATION_PREFIX
-from p2pledger.lab.bench.application_workload import application_options
+from p2pledger.lab.bench.application_workload import calls_of
+from p2pledger.lab.bench.call_desk import CallDesk
 from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.lab.bench.credit import CreditDesk
-from p2pledger.lab.bench.custom_workload import Script, script_of
+from p2pledger.lab.bench.custom_workload import is_scripted, script_of
 from p2pledger.lab.bench.early_end import end_when_behind
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import child_of, patient_index, sample_lags, wait_indexed
@@ -88,6 +90,7 @@ from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import TradeSource, World
 from p2pledger.lab.load.workload import Setup
+from p2pledger.lab.workload_chain import member_plans, opening_of
 from p2pledger.market.conditions.parameter_changes import changes_refusal_reason
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES, Genesis
@@ -163,7 +166,8 @@ class Plan:
 
     def check(self) -> Self:
         """Return the plan if it can be run. Raises InvalidInput or BadConfiguration."""
-        if script_of(self.workload) is None:
+        calls_of(self.workload, self.seed)
+        if not is_scripted(self.workload):
             workload(self.workload, 1, self.seed, money_register=BANK)
         elif self.through != NATIVE:
             what, why = (
@@ -362,14 +366,15 @@ async def run_plan(
     """
     plan.check()
     count = sum(1 for _ in moments_of(plan))
-    script = script_of(plan.workload)
-    source = trades_for(plan, count) if script is None else TradeSource(World(BROKERS, (), (), {}), iter(()), count, "")
+    application, has_script = calls_of(plan.workload, plan.seed, count), is_scripted(plan.workload)
+    source = TradeSource(World(BROKERS, (), (), {}), iter(()), count, "") if has_script else trades_for(plan, count)
     members = (
         [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS, OWN_SIDES))
     )
     # A script finds the sample assets, as in 'cluster up'.
-    options: dict[str, Any] = {"members": members, "opening": script is not None}
-    options |= application_options(plan.workload, count)
+    options: dict[str, Any] = {"members": members, "opening": has_script and application is None}
+    if application is not None:
+        options |= {"application": application.code, "members": member_plans(application, (*DEPOSITORIES, BANK))}
     progress.echo(f"starting {plan.validators} validator{'s' * (plan.validators != 1)}")
     with TemporaryFolder("p2pledger-bench-", plan.disk or None) as beside:
         network = beside.path / "network.toml"
@@ -388,7 +393,9 @@ async def run_plan(
             rules=rules,
             **options,
         )
-        return await _run_on(cluster, plan, count, source, script, progress, meanwhile, signature_folder, ends_early)
+        return await _run_on(
+            cluster, plan, count, source, application, progress, meanwhile, signature_folder, ends_early
+        )
 
 
 def trades_for(plan: Plan, count: int) -> TradeSource:
@@ -412,14 +419,17 @@ async def _run_on(
     plan: Plan,
     count: int,
     source: TradeSource,
-    script: Script | None,
+    application: Workload | None,
     progress: Progress,
     meanwhile: _Task | None,
     signature_folder: str,
     ends_early: bool,
 ) -> Run:
+    script = script_of(plan.workload)
     async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
-        if script is None:
+        if application is not None:
+            await cluster.open_ledger(*opening_of(application), timeout_s=_OPEN_WITHIN_S)
+        elif script is None:
             progress.echo(f"opening the ledger: {source.world.assets_count:,} assets")
             await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
         market = None
@@ -435,11 +445,16 @@ async def _run_on(
             progress.echo(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
             await put_in_force(cluster, terms)
         scripted = None
-        if script is not None:
+        requests: RequestDesk | None = None
+        if script or application:
             member, keypairs = DEPOSITORIES[0], cluster.consortium.member_keys.values()
             ledger = WorkloadLedger(await cluster.client(member), keypairs)
             setup = Setup(ledger, member, random.Random(plan.seed), count, progress.echo)
-            requests = RequestDesk(plan.workload, script, setup)
+            if application is not None:
+                requests = CallDesk(plan.workload, application, setup)
+            else:
+                assert script is not None
+                requests = RequestDesk(plan.workload, script, setup)
             scripted = await stack.enter_async_context(requests.orders(cluster.directory, signed=count))
         async with cluster.connect() as client:
             height = (await client.status()).final_height
@@ -481,6 +496,7 @@ async def _run_on(
         if calls is not None:
             orders = calls.prepared(orders)
         recorder = Recorder(count) if plan.stages else None
+        ahead_s = requests.max_ahead_s if requests else inf
         load = Generator(
             orders if recorder is None else recorder.watch(orders),
             moments=(moment for moment in moments_of(plan) for _ in range(SIDES if sides else 1)),
@@ -493,9 +509,10 @@ async def _run_on(
             slot_s=SLOT_S,
             tries_again=plan.tries_again,
             sleep_until=sleep_until,
-            may_block=meanwhile is None and not plan.has_index and plan.workload != NETTING,
+            signed_ahead_s=ahead_s,
+            may_block=meanwhile is None and not plan.has_index and plan.workload != NETTING and ahead_s == inf,
         )
-        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s, is_scripted=script is not None)
+        tally = Tally(plan.warmup_s, plan.seconds, plan.limit_s, is_scripted=scripted is not None)
         waits = _Waits(cluster.genesis, load, plan.warmup_s)
 
         def on_ended(ended: Ended) -> None:
@@ -542,6 +559,8 @@ async def _run_on(
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
             nursery.start_soon(sample_series, load, plan, tally, series, progress)
+            if requests is not None:
+                nursery.start_soon(requests.follow, load)
             if ends_early:
                 nursery.start_soon(end_when_behind, load, plan.warmup_s, plan.seconds)
             # A user's process has no real-time priority, and would starve the nodes with it.
@@ -732,6 +751,17 @@ async def measure_cores(processes: Mapping[str, int], plan: Plan, load: Generato
         cores[name] = round(max(0.0, usage_of(processes[name]).cpu_s - cpu_s) / (trio.current_time() - begun_s), 4)
 
 
+def faults_of(plan: Plan, tally: Tally) -> list[str]:
+    """Return the faults that the outcomes of a run show."""
+    faults = tally.faults()
+    if plan.workload.startswith(APPLICATION_PREFIX):
+        if not tally.committed:
+            faults.append("no call has succeeded")
+        if failed := tally.rejected.get("application_failed"):
+            faults.append(f"{failed:,} calls have raised an exception")
+    return faults
+
+
 async def _validate(
     cluster: Cluster,
     plan: Plan,
@@ -743,12 +773,7 @@ async def _validate(
     sides: OwnSidesDesk | None,
 ) -> tuple[tuple[str, ...], int]:
     """Run the final correctness checks, and return their faults and the chain's height."""
-    faults = tally.faults()
-    if plan.workload.startswith(APPLICATION_PREFIX):
-        if not tally.committed:
-            faults.append("no call has succeeded")
-        if failed := tally.rejected.get("application_failed"):
-            faults.append(f"{failed:,} calls have raised an exception")
+    faults = faults_of(plan, tally)
     within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
     standings = await wait_agreement(cluster, within_s, load.last_height)
     if gone := [name for name in cluster.nodes if name not in standings]:

@@ -18,7 +18,7 @@ from types import FunctionType
 from typing import Any, Final
 
 from p2pledger.lab.bench.capacity.settings import sized
-from p2pledger.lab.bench.custom_workload import script_of
+from p2pledger.lab.bench.custom_workload import is_scripted
 from p2pledger.lab.bench.finality import COLUMNS, rows_of
 from p2pledger.lab.bench.network_plan import read_network
 from p2pledger.lab.bench.plots import Line, plot, standalone_svg
@@ -206,7 +206,7 @@ def _make_plan(settings: Mapping[str, Any], runs: int) -> Plan:
             plan = replace(plan, arrivals=f"poisson:{settings['rate']:.12g}")
         parameters = {name: value for name, value in settings.items() if name in _PARAMETERS}
         plan = replace(plan, parameters=_derive_limits(plan, parameters) | parameters).check()
-        has_trades = script_of(plan.workload) is None
+        has_trades = not is_scripted(plan.workload)
         for turn in range(runs):  # Each seed has its own arrivals and trades.
             seeded = replace(plan, seed=plan.seed + turn)
             seeded.check_window()

@@ -283,6 +283,8 @@ class Generator:
         self.gateways = [_Gateway(i, i % nodes) for i in range(gateways)]
         self.on_ended: Callable[[Ended], None] = lambda ended: None
         """A callback for ended orders. It gets each once, in groups, to save processor time that the nodes need."""
+        self.on_settled: Callable[[Settled], None] = lambda message: None
+        """Called with the outcomes that a direct session receives, which also name the rules of refusals."""
         self.on_forgotten: Callable[[Flight], None] = lambda flight: None
         self.on_lag: Callable[[float], None] = lambda lag_s: None
         """Called for each message, with the seconds by which its first order left late."""
@@ -448,6 +450,8 @@ class Generator:
 
     def _seen_all(self, outcomes: Outcomes | Settled) -> None:
         """Record that a client has seen several trades final. A repetition changes nothing."""
+        if isinstance(outcomes, Settled):
+            self.on_settled(outcomes)
         ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
         self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
 

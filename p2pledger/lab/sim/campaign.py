@@ -24,8 +24,10 @@ from p2pledger.lab.sim.run import run_seed
 _REPORT_INTERVAL_S: Final = 0.5
 _COLLECT_EVERY: Final = 16
 
-_Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str, ...]]
-"""A worker's result for one seed: the violations, the simulated seconds, and the names of the cases covered."""
+_Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str | tuple[str, str, int], ...]]
+"""A worker's result for one seed: the violations, the simulated seconds, the names of the cases covered, and
+the entries of ``Outcome.calls``.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,8 @@ class Report:
     reached: Counter[str] = field(default_factory=Counter)
     """The coverage of the campaign: for each case named in ``Evidence.reached``, the number of seeds that reached it.
     """
+    calls: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The calls of an application, by method and outcome."""
 
     @property
     def progress(self) -> Progress:
@@ -152,7 +156,8 @@ def campaign(
                 else:
                     note(violations)
                     report.simulated_s += simulated_s
-                    report.reached.update(reached)
+                    report.reached.update(each for each in reached if isinstance(each, str))
+                    report.calls.update({each[:2]: each[2] for each in reached if isinstance(each, tuple)})
                 give(worker)
             report.elapsed_s = time.monotonic() - began_s
             if report.elapsed_s - told_s >= _REPORT_INTERVAL_S:
@@ -180,7 +185,8 @@ def _last_words(exitcode: int | None) -> str:
 
 def _live(seed: int, orders: Orders) -> _Answer:
     outcome = run_seed(seed, **asdict(orders))
-    return outcome.violations, outcome.simulated_s, *dict(outcome.reached)
+    details: list[str | tuple[str, str, int]] = [*dict(outcome.reached), *outcome.calls]
+    return outcome.violations, outcome.simulated_s, *details
 
 
 def _work(line: Connection, orders: Orders, live: Callable[[int, Orders], Any]) -> None:

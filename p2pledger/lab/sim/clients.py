@@ -48,6 +48,8 @@ class Client:
     timeout_us: int = _TIMEOUT_US
     outcomes: dict[str, int] = field(default_factory=dict)
     """The number of finished orders by reason."""
+    trial_refusals: list[tuple[bytes, int, str]] = field(default_factory=list)
+    """The calls that honest nodes have refused after a trial, as (id, code, rule). Its reader empties it."""
     _at: int = 0
     _session: int | None = None
     _is_dialling: bool = False
@@ -146,7 +148,10 @@ class Client:
                     name, outcome = ids[32 * index : 32 * index + 32], codes[4 * index : 4 * index + 4]
                     code, operation = int.from_bytes(outcome[:2], "big"), int.from_bytes(outcome[2:], "big")
                     self._receive(session, height, name, code, operation)
-
+            case Settled(_, _, ids, codes, rules) if self.node.is_honest:
+                for index in range(len(codes) // 4):
+                    name, code = ids[32 * index : 32 * index + 32], int.from_bytes(codes[4 * index : 4 * index + 2])
+                    self.trial_refusals.append((name, code, dict(rules).get(index, "")))
             case Progress(status, height, _, ids, codes):
                 node = self.node
                 for index in range(len(codes) // 4 if node.is_honest else 0):

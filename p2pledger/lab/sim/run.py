@@ -25,7 +25,8 @@ from p2pledger.engine.network.events import SHARED_CORE_INLINE_US, SpareCoresSet
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
-from p2pledger.lab.sim.application import ApplicationMarket, WakeUps, check_application, for_application
+from p2pledger.lab.application_calls import Workload
+from p2pledger.lab.sim.application import ApplicationMarket, CallCounts, Callers, check_application, for_application
 from p2pledger.lab.sim.business import Plan
 from p2pledger.lab.sim.byzantine import TWINS, disguise
 from p2pledger.lab.sim.byzantine.forgers import RetiredVoter
@@ -81,6 +82,7 @@ class Outcome:
     """The number of finished orders by reason, as sorted pairs."""
     reached: tuple[tuple[str, int], ...] = ()
     """How often the run reached each named case (``Evidence.reached``), as sorted pairs."""
+    calls: CallCounts = ()
 
 
 class Run:
@@ -645,15 +647,17 @@ def run_seed(
     )
     if not application:
         return run_scenario(scenario, transcript, topology=topology)
-    scenario, code = for_application(scenario), read_application(application)
-    market = ApplicationMarket(scenario, code)
-    wake_ups: list[WakeUps] = []
+    scenario = for_application(scenario, code := read_application(application))
+    workload = Workload(code, seed, scenario.orders)
+    market, callers = ApplicationMarket(scenario, workload), list[Callers]()
 
-    def start_wake_ups(run: Run) -> Business:
-        wake_ups.append(WakeUps(run.world, scenario, market))
-        return wake_ups[0]
+    def start_callers(run: Run) -> Business:
+        callers.append(Callers(run.world, scenario, market, workload, run.clients, run.submit))
+        return callers[0]
 
-    outcome = run_scenario(scenario, transcript, topology=topology, market=market, business=start_wake_ups)
-    found = check_application(market.genesis, code, wake_ups[0].world.evidence)
+    without_orders = replace(scenario, orders=0)
+    outcome = run_scenario(without_orders, transcript, topology=topology, market=market, business=start_callers)
+    found = check_application(market.genesis, code, callers[0].world.evidence)
     # The other violations of such a run only follow from these.
-    return replace(outcome, violations=tuple(Violation(seed, *each) for each in found) or outcome.violations)
+    violations = tuple(Violation(seed, *each) for each in found) or outcome.violations
+    return replace(outcome, violations=violations, calls=callers[0].counts)

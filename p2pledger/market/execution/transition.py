@@ -296,6 +296,7 @@ def _execute(
     named = MappingProxyType(rules) if rules else NO_RULES
     state_root, receipts_root = version.root(), core.receipts_root(ids, joined)
     details = values, tuple(dealings), tuple(faults.found), tuple(calls)
+    block.application_usage.budget_share = block.steps.spent / max(1, block.steps.limit)
     application = sum(block.application_writes), block.application_usage if spec.application else None
     return Outcome(version, ids, joined, state_root, receipts_root, named, due, *details, *application)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from time import thread_time_ns
+from time import perf_counter_ns
 from typing import Final
 
 MAX_METHODS: Final = 128
@@ -11,30 +11,32 @@ OTHER_METHODS: Final = "(other)"
 """Stands for all methods beyond the first ``MAX_METHODS``. No method can have this name."""
 
 
-def read_processor_ns() -> int:
-    """Return the processor time that this thread has used."""
-    return thread_time_ns()
+def read_clock_ns() -> int:
+    """Return a steady time. A thread's processor time would cost two system calls for each run."""
+    return perf_counter_ns()
 
 
 class Usage:
     """Totals by method. A name is always one that the code defines, and never a caller's text.
 
     ``runs`` and ``refused_in_trial`` are keyed by method and outcome: ``ok``, ``rejected`` or ``failed``.
+    ``budget_share`` is the share of a single block's budget of steps that its calls have spent.
     """
 
-    __slots__ = ("processor_ns", "refused_in_trial", "runs", "steps")
+    __slots__ = ("budget_share", "elapsed_ns", "refused_in_trial", "runs", "steps")
 
     def __init__(self) -> None:
         self.runs = Counter[tuple[str, str]]()
         self.refused_in_trial = Counter[tuple[str, str]]()
+        self.budget_share = 0.0
         self.steps = Counter[str]()
-        self.processor_ns = Counter[str]()
+        self.elapsed_ns = Counter[str]()
 
-    def add_run(self, method: str, outcome: str, steps: int, processor_ns: int) -> None:
+    def add_run(self, method: str, outcome: str, steps: int, elapsed_ns: int) -> None:
         method = self._label(method)
         self.runs[method, outcome] += 1
         self.steps[method] += steps
-        self.processor_ns[method] += processor_ns
+        self.elapsed_ns[method] += elapsed_ns
 
     def add_trial_refusal(self, method: str, outcome: str) -> None:
         self.refused_in_trial[self._label(method), outcome] += 1
@@ -44,7 +46,7 @@ class Usage:
             self.runs[self._label(method), outcome] += count
         for method, steps in other.steps.items():
             self.steps[self._label(method)] += steps
-            self.processor_ns[self._label(method)] += other.processor_ns[method]
+            self.elapsed_ns[self._label(method)] += other.elapsed_ns[method]
 
     def _label(self, method: str) -> str:
         if method not in self.steps:

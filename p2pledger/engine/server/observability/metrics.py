@@ -180,8 +180,8 @@ def _add_application(metrics: Metrics, usage: Usage) -> None:
         metrics.add(name, about, by_label)
     steps = {label_set(method=method): steps for method, steps in usage.steps.items()}
     metrics.add("application_steps_total", "Steps of each method in blocks.", steps)
-    seconds = {label_set(method=method): time_ns / 1e9 for method, time_ns in usage.processor_ns.items()}
-    metrics.add("application_cpu_seconds_total", "Processor time of each method in blocks.", seconds)
+    seconds = {label_set(method=method): time_ns / 1e9 for method, time_ns in usage.elapsed_ns.items()}
+    metrics.add("application_seconds_total", "Elapsed time of each method in blocks.", seconds)
 
 
 def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> Labels:

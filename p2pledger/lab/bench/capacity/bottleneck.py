@@ -7,6 +7,7 @@ from typing import Final
 
 from p2pledger.engine import system
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.bench.application_workload import PREFIX
 from p2pledger.lab.bench.capacity.budget import END_S, Budget, Run, what_is_overdue_ends_it
 from p2pledger.lab.bench.capacity.saturation import Saturated, saturate, saturating_rate, saturating_s
 from p2pledger.lab.bench.capacity.settings import Settings
@@ -28,8 +29,9 @@ def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tup
     """
     assert at.interval_s is not None
     plan = settings.plan
+    lighter = "application" if plan.workload.startswith(PREFIX) else "verification"
     relaxed: dict[str, Plan] = {
-        "verification": replace(plan, workload="transfers"),
+        lighter: replace(plan, workload="transfers"),
         "python": replace(plan, parameters={**plan.parameters, "batch_delay_ms": 240}),
     }
     if plan.network:
@@ -50,7 +52,7 @@ def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tup
         for name, changed in relaxed.items():
             if not left.allows(window_s, END_S, saturating_rate(at.size_bytes, guess_s)):
                 break
-            size = max(4_096, smaller_bytes) if name == "verification" else at.size_bytes
+            size = max(4_096, smaller_bytes) if name == lighter else at.size_bytes
             found = saturate(settings, size, guess_s * size / at.size_bytes, run, changed, again=lambda: False)
             # Of all blocks: what was offered may not fill them any more, and then is the least that is gained.
             if not found.faults and found.carried_per_s:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass, field
 from math import ceil, log2
 from typing import Final
 
+from p2pledger.lab.bench.size.safe_block import SafeBlock
 from p2pledger.lab.bench.stages import Breakdown
 from p2pledger.lab.bench.tune.settings import Point
 
@@ -63,10 +65,17 @@ class Answer:
     bottleneck: str | None = None
     evidence: str = ""
     useful_block_bytes: int | None = None
+    safe_block: SafeBlock | None = None
     trade_bytes: float = 0.0
     outage: Row | None = None
     lost_validator: str = ""
     rough: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def max_block_bytes(self) -> int:
+        """The largest block that may be recommended."""
+        safe = self.safe_block
+        return sys.maxsize if safe is None or safe.limited_by == "block_work" else safe.size_bytes
 
 
 def round_rate(rate: float) -> int:

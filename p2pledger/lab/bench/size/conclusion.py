@@ -10,6 +10,7 @@ from typing import Any, Final
 from p2pledger.lab.bench.capacity_vote import terms_to_vote
 from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate
 from p2pledger.lab.bench.size.goal import MIN_FAULT_TOLERANT, Goal
+from p2pledger.lab.bench.size.safe_block import SafeBlock
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 
 _REMEDIES: Final = {
@@ -76,6 +77,8 @@ def _validate_goal(question: Goal, answer: Answer) -> tuple[str, str]:
 
 def _findings(goal: Goal, answer: Answer, basis: str, is_complete: bool) -> Iterator[tuple[str, str]]:
     unit = goal.unit
+    if answer.safe_block is not None:
+        yield "Largest safe block", _safe_block_text(goal, answer, answer.safe_block)
     if row := answer.latency:
         yield "Latency", f"At {row.offered_per_s:,} {unit} a second, {_latency_text(row)} ({basis})."
     if refused := [f"{share:.0%} of the load ({why})" for why, share in answer.refused_shares.items() if share >= 0.01]:
@@ -122,6 +125,28 @@ def _findings(goal: Goal, answer: Answer, basis: str, is_complete: bool) -> Iter
         yield "One validator lost", f"The network halts without {names}: the others' weight is no quorum."
 
 
+def _safe_block_text(goal: Goal, answer: Answer, safe: SafeBlock) -> str:
+    size = f"{_size_text(safe.size_bytes)}, about {round_rate(safe.calls):,} calls"
+    text = {
+        "time": f"{size}.",
+        "search": f"At least {size}.",
+        "block_work": f"Any size, since block_work limits a block to {size}.",
+        "nothing": f"None: even {size}, take too long. Make the calls lighter, or raise view_timeout_ms.",
+    }[safe.limited_by]
+    text += f" The slowest of {safe.checks} such blocks took {safe.cpu_ms:,.0f} ms of processor time to check and"
+    text += f" execute, and half a view is {safe.half_view_ms:,.0f} ms (measured)."
+    if safe.deferred:
+        text += f" The budget of steps let it run only {safe.calls - safe.deferred:,} of its calls. With more parties"
+        text += f" it would take up to {safe.worst_ms:,.0f} ms (estimated)."
+    if goal.is_elastic:
+        text += " Keep elastic_max_bytes within that size."
+    elif answer.point.block_bytes > answer.max_block_bytes:
+        text += f" The given block_bytes of {answer.point.block_bytes:,} is not safe."
+    elif goal.origin and answer.point != goal.first_point and not goal.is_votable(answer.point, "block_bytes"):
+        text += f" No vote can make blocks so small in bytes, but block_work={safe.work} limits them as well."
+    return text
+
+
 def _size_text(size_bytes: int) -> str:
     return f"{size_bytes / 2**20:.4g} MiB" if size_bytes >> 20 else f"{size_bytes / 2**10:.4g} KiB"
 
@@ -139,6 +164,8 @@ def _settings_text(goal: Goal, answer: Answer) -> str:
         text += " Other intervals and delays were not clearly faster."
     if answer.point.block_bytes > goal.first_point.block_bytes:
         text += f" Blocks of {goal.first_point.block_bytes:,} bytes fill up under load."
+    elif answer.point.block_bytes < goal.first_point.block_bytes:
+        text += f" A full block of {goal.first_point.block_bytes:,} bytes is not safe."
     if row := answer.before:
         text += f" With {start}, at {row.offered_per_s:,} {goal.unit} a second, {_latency_text(row)} (measured)."
     return text + " A prediction does not try other intervals and delays." * goal.is_predicted

@@ -13,7 +13,7 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Row
 from p2pledger.lab.bench.tune.settings import Point
 from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.errors import InvalidInput
 
 MIN_FAULT_TOLERANT: Final = 4
@@ -85,7 +85,13 @@ class Goal:
         return not row.why and row.p99_ms is not None and row.p99_ms <= self.objective_ms
 
     def parameters(self, point: Point) -> dict[str, int]:
-        return self.start | self.fixed | point._asdict()
+        """Return the parameters of a point. One below the starting block size may need smaller batches too."""
+        values, usual = self.start | self.fixed | point._asdict(), Parameters()
+        if point.block_bytes < min(self.first_point.block_bytes, values.get("max_batch_bytes", usual.max_batch_bytes)):
+            largest = values.get("max_transaction_bytes", usual.max_transaction_bytes)
+            values["max_batch_bytes"] = point.block_bytes
+            values["max_transaction_bytes"] = min(largest, point.block_bytes - BATCH_OVERHEAD_BYTES)
+        return values
 
     def plan(self, point: Point, rate: int, seconds: float, warmup_s: float) -> Plan:
         """Return a real run that measures for ``seconds``. Four validators stand in for a predicted network."""

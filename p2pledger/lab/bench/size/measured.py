@@ -17,6 +17,8 @@ from typing import Any, Final
 
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.engine.network.topology import Topology
+from p2pledger.lab.application_calls import Workload
+from p2pledger.lab.bench.application_workload import calls_of
 from p2pledger.lab.bench.capacity.settings import sized
 from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.finality import costs_of, why_not_sustained
@@ -26,6 +28,7 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate, round_size
 from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.goal import Goal
+from p2pledger.lab.bench.size.safe_block import find_safe_block
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample
@@ -36,6 +39,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 Runner = Callable[[str, Plan], dict[str, Any]]
 """Runs a plan for the named phase, and returns ``Run.values``."""
 
+_CALLS_FOR_ASSETS: Final = 200_000
+"""More calls than the search for a safe block can draw."""
 _PROBE_S: Final = 4.0
 _LATENCY_S: Final = 6.0
 _MIN_TRADES: Final = 50
@@ -107,6 +112,9 @@ class Measurement:
     def steps(self) -> Iterator[str]:
         """Yield the title of each step, and then take it."""
         goal, answer, rate = self._question, self._answer, self._question.rate
+        if workload := calls_of(goal.workload, goal.seed, _CALLS_FOR_ASSETS):
+            yield "largest safe block"
+            self._limit_blocks(workload)
         yield "latency"
         self._measure_latency(min(rate, _FIRST_RATE))
         yield "settings"
@@ -149,6 +157,15 @@ class Measurement:
             self._measure_before(rate)
         if held and answer.useful_block_bytes and not goal.is_elastic:
             self._plot_block_limit(held.row.offered_per_s)
+
+    def _limit_blocks(self, workload: Workload) -> None:
+        """Find the largest safe block. Unless the size is fixed, all later runs have blocks within it."""
+        goal, answer = self._question, self._answer
+        parameters = self._plan(answer.point, 1).cluster_parameters()
+        block_work = 0 if goal.is_elastic else goal.parameters(answer.point).get("block_work", 0)
+        answer.safe_block = find_safe_block(workload, parameters, block_work)
+        if "block_bytes" not in goal.fixed and not goal.is_elastic:
+            answer.point = answer.point._replace(block_bytes=min(answer.point.block_bytes, answer.max_block_bytes))
 
     def _fits(self, plan: Plan, rate: int, later_share: float = 0.0, runs: int = 1) -> bool:
         """Return whether there is time for such runs, beside the share of the budget that later steps need."""
@@ -226,7 +243,7 @@ class Measurement:
         while True:
             run = self._run_traced("load", answer.point, rate)
             size = answer.point.block_bytes
-            larger = self._question.change(answer.point, block_bytes=max(usual, 4 * size))
+            larger = self._question.change(answer.point, block_bytes=min(max(usual, 4 * size), answer.max_block_bytes))
             is_full = run.bottleneck == "block size" or (size < usual and run.evidence["fill"] >= _FULL)
             if is_full and larger != answer.point:
                 answer.point = larger
@@ -385,7 +402,9 @@ class Measurement:
         answer, rate = self._answer, held.row.offered_per_s
         mean_bytes = rate * answer.trade_bytes / (costs_of(held.values)["blocks_per_s"] or 1)
         best_p50_ms = best_p99_ms = inf
-        sizes = sorted({round_size(3 * mean_bytes / 2**step) for step in range(_MAX_SIZES)})
+        sizes = sorted(
+            {min(round_size(3 * mean_bytes / 2**step), answer.max_block_bytes) for step in range(_MAX_SIZES)}
+        )
         size = sizes[-1]
         while sizes:
             plan = self._plan(answer.point, rate)

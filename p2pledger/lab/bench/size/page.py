@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import Any, Final
 
@@ -15,6 +15,8 @@ COMMANDS: Final = {
     "genesis_options": "As options of 'network genesis draft' or 'cluster up':",
     "proposal": "For the running network:",
 }
+METHODS_TITLE: Final = "The methods in full blocks, with the mean cost of a run"
+METHOD_HEADINGS: Final = ("method", "ok", "rejected", "failed", "steps", "CPU (us)")
 _PERCENTILES: Final = {"p50": "median", "p99": "99th percentile"}
 _ABOUT_RUNS: Final = (
     "<p>The table lists every run. Compare only runs of equal length: the long ones (<i>hold</i>) are slower, since "
@@ -34,8 +36,20 @@ def size_sections(results: Results) -> str:
         if summary.get(name)
     )
     conclusion = f"<h2>{escape(summary['verdict'])}</h2><p>{escape(results.note)}.</p><dl>{findings}</dl>"
+    if summary.get("safe_block"):
+        headings, rows = method_table(summary)
+        head = "".join(f"<th>{heading}</th>" for heading in headings)
+        body = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in rows)
+        conclusion += f"<h3>{METHODS_TITLE}</h3><table><tr>{head}</tr>{body}</table>"
     plots = load_plot(results) + _block_plot(results) + _stages_plot(results)
     return conclusion + plots + (_ABOUT_RUNS if summary["basis"] == "measured" else "")
+
+
+def method_table(summary: Mapping[str, Any]) -> tuple[Sequence[str], list[list[str]]]:
+    """Return the headings and the rows of the costs by method."""
+    figures = "ok", "rejected", "failed", "steps", "cpu_us"
+    methods = summary["safe_block"]["methods"]
+    return METHOD_HEADINGS, [[each["method"], *(f"{each[name]:,.0f}" for name in figures)] for each in methods]
 
 
 def size_options(arguments: Mapping[str, Any]) -> dict[str, str]:

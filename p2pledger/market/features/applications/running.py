@@ -28,7 +28,7 @@ from p2pledger.primitives.applications.isolation import StackUnavailable
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.modules import MODULE_PREFIX
 from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
-from p2pledger.primitives.applications.usage import read_processor_ns
+from p2pledger.primitives.applications.usage import read_clock_ns
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -100,7 +100,7 @@ def run(
     else:  # Half of each limit is for computation, which this version does not count.
         meter.left = meter.limit = meter.limit // 2
     refusal: Refused | None = None
-    data, began_ns = b"", read_processor_ns()
+    data, began_ns = b"", read_clock_ns()
     try:
         value = run_method(method, code.instance, context, arguments, meter if is_metered else None)
         if value is not None and result_bytes:
@@ -125,7 +125,7 @@ def run(
         asset, units = excess[0]
         refusal = Refused(Reason.APPLICATION_REJECTED, f"overpaid: {units} {asset_text(asset)} not accepted")
     outcome = "ok" if refusal is None else "failed" if isinstance(refusal, MethodFailed) else "rejected"
-    block.application_usage.add_run(method.line.name, outcome, meter.spent, read_processor_ns() - began_ns)
+    block.application_usage.add_run(method.line.name, outcome, meter.spent, read_clock_ns() - began_ns)
     if refusal is None:
         return data
     if isinstance(refusal, MethodFailed):
