@@ -453,6 +453,18 @@ def change_name(kind: type[Change]) -> str:
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()
 
 
+def setting_of(change: Change) -> str:
+    """Return the name of the single value that a change overwrites without a guard, or "" if there is none."""
+    match change:
+        case SetParameter(name):
+            return name
+        case DesignateOperator() | RemoveOperator():
+            return "the operator"
+        case ActivateRules(version):
+            return f"the epoch of rules version {version}"
+    return ""
+
+
 def decode_change(data: bytes) -> Change:
     """Decode a change. Raises PeerFault if the bytes are invalid."""
     values = decode(data, limit_bytes=MAX_CHANGE_BYTES, what="change")

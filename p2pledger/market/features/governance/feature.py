@@ -46,6 +46,7 @@ GOVERNANCE: Final = Feature(
         rows.TimerRow,
         rows.HeightRow,
         rows.LastReplacementRow,
+        rows.SettingRow,
     ),
     rules={**RULES, **node_keys.RULES, ReplaceNodeKey: ReplaceNodeKeyRule()},
     scheduled_tasks={DueKind.PROPOSAL: wake},

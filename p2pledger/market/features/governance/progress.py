@@ -23,6 +23,7 @@ from p2pledger.market.conditions.membership import MemberRow
 from p2pledger.market.features.governance.changes import decoded, make_changes, questions_of
 from p2pledger.market.features.governance.count import verdict_of
 from p2pledger.market.features.governance.members import SearchUnfinished
+from p2pledger.market.features.governance.rivals import describe_rival, record_settings
 from p2pledger.market.features.governance.rows import (
     HeightRow,
     OptionsRow,
@@ -206,6 +207,8 @@ def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
         elif unasked := questions.difference(rule.question for rule in row.rules):
             raise Refused(Reason.BAD_PROPOSAL, f"it has become a question of {min(unasked).name.lower()}")
         _require_same_holders(books, changes, row.line.made_height)
+        if block.has(Gate.RIVAL_PROPOSALS) and (rival := describe_rival(books, row.line, changes)):
+            raise Refused(Reason.TERMS_DIFFER, rival)
         changes = [with_present_key(books, block, change, row.line.made_height) for change in changes]
         effective = make_changes(books, block, changes, searched_to=row.searched_to)
     except SearchUnfinished as unfinished:
@@ -218,6 +221,8 @@ def enact(books: Books, block: BlockContext, row: ProposalRow) -> None:
         line = replace(row.line, status=ProposalStatus.FAILED, why=why)
     else:
         line = replace(row.line, status=ProposalStatus.ENACTED, enacted_height=block.height, effective_height=effective)
+        if block.has(Gate.RIVAL_PROPOSALS):
+            record_settings(books, line.number, block.height, changes)
         if any(isinstance(change, to.UpgradeApplication) for change in changes):
             record_upgrade_proposal(books, line.number)
     put_proposal(books, replace(row, line=line))

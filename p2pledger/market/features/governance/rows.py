@@ -107,6 +107,19 @@ class LastReplacementRow(_Row):
     time_ms: int
 
 
+@dataclass(frozen=True, slots=True)
+class SettingRow(_Row):
+    """The proposal that last changed a parameter, the operator or the epoch of a rules version, keyed by its name."""
+
+    kind: ClassVar[int] = 15
+    number: int
+    height: int
+    """The height of its enactment."""
+    newest_number: int
+    """The number of the newest proposal at that time."""
+    change: bytes
+
+
 def eight(number: int) -> bytes:
     """Encode a number as 8 big-endian bytes, for use in a key."""
     return number.to_bytes(8, "big")

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.governance.activation import activation_bounds
+from p2pledger.market.features.governance.changes import decoded
 from p2pledger.market.features.governance.count import condorcet_cycle, preferences_of
+from p2pledger.market.features.governance.rivals import describe_rival
 from p2pledger.market.features.governance.rows import (
     OptionsRow,
     PendingRow,
@@ -21,14 +24,15 @@ from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.primitives.chain.retired_rules import upgrade_notice
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, ProposalStatus
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement, ProposalStatus
 from p2pledger.primitives.responses.views import TaskLine
 
 
 def proposals(read: Reading, fields: Fields) -> Proposals:
     """Proposals and decrees after a number."""
     after = ProposalRow.key(eight(fields.integer("after")))
-    lines = tuple([row.line for _, row in islice(read.books.rows(ProposalRow, after=after), PAGE)])
+    lines = tuple([_line_of(read.books, row) for _, row in islice(read.books.rows(ProposalRow, after=after), PAGE)])
     return Proposals(lines, lines[-1].number if len(lines) == PAGE else 0)
 
 
@@ -42,7 +46,18 @@ def proposal(read: Reading, fields: Fields) -> ProposalStatement:
     assert stored is not None, "a proposal has its options"
     voters = counted_voters(books, row)
     prefer = preferences_of([(voter.ranking or (), voter.seats) for voter in voters], row.options)
-    return ProposalStatement(row.line, stored.options, row.rules, voters, prefer, condorcet_cycle(prefer), row.winner)
+    line = _line_of(books, row)
+    return ProposalStatement(line, stored.options, row.rules, voters, prefer, condorcet_cycle(prefer), row.winner)
+
+
+def _line_of(books: Books, row: ProposalRow) -> ProposalLine:
+    """Return a proposal's summary. That of a pending one says if a rival keeps all its options from taking effect."""
+    line = row.line
+    if not line.status.is_pending or (stored := books.row(OptionsRow, OptionsRow.key(eight(line.number)))) is None:
+        return line
+    options = [stored.options[row.winner - 1]] if row.winner else stored.options
+    rivals = [describe_rival(books, line, decoded(option.changes)) for option in options]
+    return replace(line, why=f"it will fail: {rivals[0]}") if all(rivals) else line
 
 
 def vote_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -56,8 +71,9 @@ def vote_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         row = read.books.row(ProposalRow, ProposalRow.key(key[33:41]))
         if row is None or row.line.status is not ProposalStatus.OPEN:
             continue
-        line = row.line
         for voter in counted_voters(read.books, row):
             if voter.account in accounts and voter.ranking is None:
+                line = _line_of(read.books, row)
                 what = f"proposal {line.number} of {line.by} waits for a vote: {line.title}"
+                what += f" ({line.why})" if line.why else ""
                 yield TaskLine("cast_vote", line.id, voter.account, line.deadline_ms, what)
