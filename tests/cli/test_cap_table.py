@@ -15,6 +15,7 @@ from tests.cluster.waiting import wait_at_rest
 from tests.services.ocf.packages import lantern, stock, transaction
 
 COMPANY, CASH = "Lantern Works", "CNY@ICBC"
+OPTIONS = {"money": [CASH], "ignored_fields": ["split_fractions"]}
 MANY = [stock("2024-08-01", f"M-{number}", "alice", 1) for number in range(70)]
 
 
@@ -39,7 +40,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
             if done:
                 raise Crash
 
-        ledger, money = cluster.ledger(), ("--money", CASH)
+        ledger, money = cluster.ledger(), ("--money", CASH, "--ignore-field", "split_fractions")
         bad = lantern(tmp_path / "bad", transaction("STOCK_RETRACTION", "2024-08-01", "C-1"))
         said = run("import", bad, *money, "--isin", "common=XX", code=2).talk
         assert [
@@ -49,7 +50,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         assert COMPANY not in ledger.names(fresh=True).accounts
 
         with pytest.RaisesGroup(Crash, flatten_subgroups=True, allow_unwrapped=True):
-            ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
+            ocf.import_package_sync(package, cluster.directory, **OPTIONS, progress=crash)
         assert not ledger.cap_table(COMPANY).is_complete
         report = run("import", package, *money, "--json").values
         assert report["entered"] == report["entries"] - importer.MAX_IMPORTED
@@ -98,7 +99,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         assert "exists already" in run("export", COMPANY, tmp_path / "export.zip", code=2).talk
         next((cluster.directory / "keys").glob("*nvestor*")).unlink()
         with pytest.raises(InvalidInput, match="whose key is not here"):
-            ocf.import_package_sync(tmp_path / "export.zip", cluster.directory, company="Copy", money=[CASH])
+            ocf.import_package_sync(tmp_path / "export.zip", cluster.directory, company="Copy", **OPTIONS)
         investor = f"{ledger.names().accounts['Investor Three'].hex()}=Investor Three"
         copy = "import", tmp_path / "export.zip", "--company", "Copy", "--party", investor, "--register", "CSDC", *money
         keeper = (cluster.directory / "keys/CSDC.json").rename(tmp_path / "CSDC.json")
@@ -121,7 +122,7 @@ def test_a_namesake_gets_no_shares_unless_confirmed(tmp_path):
 
     package = lantern(tmp_path / "lantern")
     with sync.Cluster(1, seed=7) as cluster:
-        enter = partial(ocf.import_package_sync, package, cluster.directory, money=[CASH])
+        enter = partial(ocf.import_package_sync, package, cluster.directory, **OPTIONS)
         enter()
         with pytest.raises(InvalidInput) as caught:
             enter(company="Second", parties={"bob": "Employee Two"})
@@ -131,7 +132,7 @@ def test_a_namesake_gets_no_shares_unless_confirmed(tmp_path):
         ]
         assert enter(company="Second", parties={"alice": "Another Founder"}, same_parties=True).is_complete
         funds = lantern(tmp_path / "funds", change=institutions)
-        report = ocf.import_package_sync(funds, cluster.directory, company="Third", money=[CASH], dry_run=True)
+        report = ocf.import_package_sync(funds, cluster.directory, company="Third", **OPTIONS, dry_run=True)
         assert "gets the securities of: Founder One, Investor Three, broker-1" in str(report.warnings)
         holders = [{each.holder for each in cluster.ledger().cap_table(name).stakes} for name in (COMPANY, "Second")]
         assert holders[0] ^ holders[1] == {"Founder One", "Another Founder"}
@@ -145,5 +146,5 @@ def test_vowel_signs_tell_stakeholders_apart(tmp_path):
             item["name"] = {"legal_name": name}
 
     with sync.Cluster(1, seed=7, processes=False) as cluster:
-        report = ocf.import_package_sync(lantern(tmp_path / "lantern", change=renamed), cluster.directory, money=[CASH])
+        report = ocf.import_package_sync(lantern(tmp_path / "lantern", change=renamed), cluster.directory, **OPTIONS)
         assert (report.is_complete, report.parties["alice"], report.parties["bob"]) == (True, *names)

@@ -195,4 +195,11 @@ def test_the_signers_of_a_repo_agree_to_its_amounts(cluster, run, tmp_path):
 def test_a_published_percentage_is_refused_before_it_is_sent(cluster, run):
     refused = run("market publish-value --by CSDC --name SHIBOR-3M --date 2030-01-02 --value 99.5% --json")
     assert (refused.code, refused.values["code"]) == (2, "bad_field")
-    assert code_of(cluster.ledger().publish_price, who="CSDC", name="SHIBOR-3M", price="1.8%") == "bad_field"
+    rate = {"who": "CSDC", "name": "SHIBOR-3M", "day": "2030-01-02"}
+    assert code_of(cluster.ledger().publish_price, **rate, price="1.8%") == "bad_field"
+
+
+def test_the_day_of_a_price_is_not_guessed(cluster):
+    ledger, close = cluster.ledger(), {"who": "CSDC", "name": "NEW-YORK-CLOSE", "price": "41.5"}
+    assert code_of(ledger.publish_price, **close) == "missing_field"
+    assert ledger.publish_price(**close, day="today UTC").ok

@@ -176,7 +176,7 @@ def test_verify_finds_other_code_and_a_lying_abi(run, ledger, file):
 
 @pytest.mark.slow
 def test_the_first_autocallable_is_not_deployed_and_is_verified_with_a_warning(run, ledger, monkeypatch):
-    ledger.publish_price("CCDC", "INDEX", "4000").check()
+    ledger.publish_price("CCDC", "INDEX", "4000", day="today UTC").check()
     terms = ["broker-2", CNY, "100", "0", "CCDC", "INDEX", "100%", "70%", ["today+3"]]
     with pytest.raises(InvalidInput, match="earlier template"):
         ledger.deploy_program("broker-1", TEMPLATE_FOLDER / "autocallable_1.vy", terms)

@@ -42,6 +42,12 @@ class Edit(NamedTuple):
 OTHER_REGISTER = "that leaves out another register of its security"
 EDITS = (
     Edit(
+        "`publish_price` needs its `day`",
+        "docs/start/programs.md",
+        '"CSI-300", price)',
+        '"CSI-300", price, day="today UTC")',
+    ),
+    Edit(
         OTHER_REGISTER, "docs/market/contracts.md", "--by CCDC --per 1000000", "--by CCDC --per 1000000 --all-registers"
     ),
     Edit(OTHER_REGISTER, "docs/market/corporate-actions.md", "--kind split", "--accept-risk --kind split"),

@@ -54,12 +54,16 @@ async def write_opening(
     """Return a checked file that proves a settled transaction, and discloses the notes that these keys can read.
 
     Give replaced keys too, if the notes were made for them. The client's node learns the disclosed accounts, but no
-    amount. Raises InvalidInput ``unknown_transaction``, ``nothing_to_open`` (the keys read no note),
-    ``not_entitled`` or ``wrong_engine``.
+    amount, so keys need your own node or one that you have named. Raises InvalidInput ``untrusted_node``,
+    ``unknown_transaction``, ``nothing_to_open`` (the keys read no note), ``not_entitled`` or ``wrong_engine``.
     """
+    keypairs = list(keypairs)
+    if keypairs and not client._trusts_node:
+        hint = "Name your own node or the keeper's, with --node or node="
+        raise InvalidInput("the validators that are asked would learn who has traded", hint=hint, code="untrusted_node")
     past = PastBlocks(client)
     height, settled = await past.transaction(transaction)
-    writer = _OpeningWriter(client, past, height, list(keypairs))
+    writer = _OpeningWriter(client, past, height, keypairs)
     writer.settlements.append(await past.prove_settlement(height, settled))
     legs, made = legs_in(settled), iter(notes_of(settled))
     for asset, leg, _ in legs if writer.keypairs else ():

@@ -85,7 +85,8 @@ class _Story(Story):
         ledger, issuer, investor, venue = self.ledger, "broker-1", "broker-2", "VENUE-A"
         await self._watch("An autocallable note: coupon 200.00, barrier 70%, trigger 100%", issuer, investor)
         publisher = venue if venue in self.cluster.consortium.member_keys else "CCDC"
-        self._did(f"{publisher} publishes {_INDEX} at 4000", await ledger.publish_price(publisher, _INDEX, "4000"))
+        published = await ledger.publish_price(publisher, _INDEX, "4000", day="today UTC")
+        self._did(f"{publisher} publishes {_INDEX} at 4000", published)
         terms: dict[str, Any] = {"investor": investor, "money": _CNY, "notional": "10000", "coupon": "200"}
         terms |= {"publisher": publisher, "underlying": _INDEX, "trigger": "100%", "barrier": "70%"}
         terms["dates"] = ["today+7", "today+14", "today+21", "today+28"]
@@ -102,7 +103,7 @@ class _Story(Story):
             await ledger.read_program(note, "schedule"), observations, strict=False
         ):
             await self.cluster.fast_forward(date)
-            (await ledger.publish_price(publisher, _INDEX, price)).check()
+            (await ledger.publish_price(publisher, _INDEX, price, day="today UTC")).check()
             await self.cluster.fast_forward("1d")
             await self._gained(gains, f"at {price}, {meaning}")
         self._saw("the note", "finished", (await ledger.program(note)).status)

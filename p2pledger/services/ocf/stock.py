@@ -163,6 +163,8 @@ class Stock:
             quantity, fraction = divmod(source.quantity * ratio.numerator, ratio.denominator)
             self._warnings.add("a split has no reissuance on its day, so one is made up for", source.label)
             if fraction:
+                what = f"the split would drop a fraction of a share of {source.label}, which has no reissuance that day"
+                self._recorder.package.refuse_unless_ignored(item, "split_fractions", what)
                 self._warnings.add("a split drops a fraction of", source.label)
             label = self._recorder.label("certificate", source.label)
             self.live[security] = after = replace(source, label=label, quantity=quantity, balance_of="", price="")

@@ -173,7 +173,8 @@ def lantern(path, *more, change=lambda items: None, issuer=_ISSUER):
 class Imported:
     """A package translated for the issuer of a ``World``. Stakeholders with ids of accounts keep these."""
 
-    def __init__(self, path, today=TODAY, ignored=()):
+    def __init__(self, path, today=TODAY, ignored=(), drops_fractions=True):
+        ignored = (*ignored, "split_fractions") if drops_fractions else ignored  # The split of ``lantern`` leaves one.
         self.package, self.names = path if isinstance(path, Package) else read_package(path), {}
         identities = Identities(ISSUER, self.account, self.asset, lambda currency: asset_id(f"{currency}@ICBC"))
         self.plan = translate(self.package, identities, today, ignored)

@@ -231,3 +231,8 @@ def test_a_missing_or_damaged_package_gives_a_clear_error(tmp_path):
     ):
         with pytest.raises(InvalidInput, match=message):
             read_package(tmp_path / name)
+
+
+def test_a_split_does_not_drop_a_fraction_unasked(tmp_path):
+    with pytest.raises(InvalidInput, match="would drop a fraction of a share of C-6"):
+        Imported(lantern(tmp_path), drops_fractions=False)

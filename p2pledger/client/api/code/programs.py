@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import asdict
 from decimal import Decimal
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from p2pledger.client.api.code import program_calls, program_history
 from p2pledger.client.api.code.program_files import OpenedProgram, fetch_programs, open_program, resolve_program
@@ -39,6 +39,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.typed_text import normalise_number
 
 _T = TypeVar("_T")
+_UTC_TODAY: Final = "today UTC"
 
 
 class ProgramCalls(LedgerBase):
@@ -195,14 +196,19 @@ class ProgramCalls(LedgerBase):
 
     @checks_arguments
     async def publish_price(self, who: str, name: str, price: str | int | Decimal, *, day: str = "") -> Outcome:
-        """Publish the price of one unit, or a rate, for a date (by default today in UTC). Contracts can read it."""
+        """Publish the price of one unit, or a rate, for a ``day`` such as ``2030-03-04``. Contracts can read it.
+
+        The day is required, since a market's evening can be tomorrow in UTC. ``today UTC`` is the day of programs.
+        """
+        if not day:
+            hint = f"Give the market's date as day=, or {_UTC_TODAY!r}"
+            raise InvalidInput("the day of the price is missing", hint=hint, code="missing_field")
         value = normalise_value("price", price)
         with suppress(ValueError):  # The ledger takes only the shortest form, and refuses what is no number.
             value = normalise_number(str(value))
             value = value.rstrip("0").rstrip(".") if "." in value else value
-        return await self.do(
-            "publish_value", by=who, name=name, value=value, day=day or day_text(self._now_ms // DAY_MS)
-        )
+        day = day_text(self._now_ms // DAY_MS) if day == _UTC_TODAY else day
+        return await self.do("publish_value", by=who, name=name, value=value, day=day)
 
     async def _read_displayed(self, names: Names, work: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
         return await self._read_with_retry(lambda: run_with_display(self.client, names, work), timeout_s)

@@ -250,9 +250,9 @@ def test_a_price_in_percent_is_refused(cluster, face_value, right, defaulted):
     market.publish_value(**value, value=right).check()
     assert refusal(market.correct_value, **value, value="99.5", reason="typo") == "risk_not_accepted"
     market.correct_value(**value, value=defaulted, reason="default").check()
-    assert refusal(ledger.publish_price, "CSDC", bond, "99.5") == "risk_not_accepted"
+    assert refusal(ledger.publish_price, "CSDC", bond, "99.5", day="today UTC") == "risk_not_accepted"
     with accept_risk():
-        ledger.publish_price("CSDC", bond, "99.5").check()
+        ledger.publish_price("CSDC", bond, "99.5", day="today UTC").check()
     terms = {"security": bond, "quantity": 2, "money": CASH, "expires_ms": "1h"}
     request = market.request_quotes(by="broker-2", side="buy", **terms).check().made
     quote = {"by": HOLDER, "answers": request, "side": "sell", "lot": 2, **terms}

@@ -102,7 +102,7 @@ function steps(line) {
     name: t("proposal.enacted"),
     state: line.status === "enacted" ? "done" : "open",
     time: height(line.enacted_height),
-    note: line.effective_height > 0 && t("proposal.effective", { height: number(line.effective_height) }),
+    note: line.effective_height > 0 ? t("proposal.effective", { height: number(line.effective_height) }) : text(line.why),
   };
   return line.is_decree ? [made, end] : [made, vote, lock, end];
 }
