@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from p2pledger.client.access.connecting import connect
     from p2pledger.client.access.consortium import MemberPlan
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.client.api.checks.upgrade_risks import accept_risk
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.approvals import ApprovalRequest
     from p2pledger.client.api.drafting.drafts import Draft
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
     from p2pledger.client.confidential.disclosing import write_opening
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.client.light.client import LightClient
+    from p2pledger.client.risks import accept_risk
     from p2pledger.cluster.embedded import Node, run_node
     from p2pledger.cluster.local import Cluster
     from p2pledger.cluster.node import NodeFailed
@@ -195,7 +195,7 @@ _HOMES = {
     "Staleness": "p2pledger.primitives.responses.freshness",
     "TrackedTransaction": "p2pledger.client.api.sending.tracking",
     "track_transactions": "p2pledger.client.api.sending.tracking",
-    "accept_risk": "p2pledger.client.api.checks.upgrade_risks",
+    "accept_risk": "p2pledger.client.risks",
     "allow_stale": "p2pledger.engine.rpc.staleness",
     "asset_id": "p2pledger.primitives.names",
     "audit_pool": "p2pledger.client.confidential.audit",

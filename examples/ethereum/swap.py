@@ -149,7 +149,7 @@ class Buyer(Party):
         if hashlib.sha256(secret).digest() != self.terms.secret_hash:
             return None
         escrow = self._build_escrow().id
-        with accept_risk():  # The secret is public, so even a claim at the last moment can only gain.
+        with accept_risk("exposed-secret"):  # It is public, so even a claim at the last moment can only gain.
             return self.ledger.do("fulfil_escrow", signers=[self.terms.buyer], escrow=escrow, preimage=secret).check()
 
     def _build_escrow(self) -> Any:

@@ -16,6 +16,18 @@ from p2pledger.cli.output import ExitCode, emit_error
 
 _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 """Click's usage error. It is found through Typer, whose versions keep Click in different places."""
+_ACCEPT_RISK: Final = "--accept-risk"
+
+
+def _with_risk_values(words: list[str]) -> list[str]:
+    """Give an empty value to each ``--accept-risk`` that no risk's name follows. Typer has no optional values."""
+    from p2pledger.client.risks import Risk
+
+    names, end = set(Risk), words.index("--") if "--" in words else len(words)
+    for at, word in enumerate(words[:end]):
+        if word == _ACCEPT_RISK and names.isdisjoint("".join(words[at + 1 : at + 2]).split(",")):
+            words[at] = f"{_ACCEPT_RISK}="
+    return words
 
 
 class Commands(TyperGroup):
@@ -26,6 +38,8 @@ class Commands(TyperGroup):
         if OPTION in given[: given.index("--") if "--" in given else None]:  # It belongs to the root.
             given.remove(OPTION)
             args = [OPTION, *given]
+        if _ACCEPT_RISK in given:
+            args = _with_risk_values(sys.argv[1:] if args is None else list(args))
         if "--json" not in given:
             return super().main(args, *more, **options)
         try:

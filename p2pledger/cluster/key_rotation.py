@@ -275,7 +275,9 @@ class _Rotator:
         except RequestFailed as error:
             if error.code == "unknown_view":
                 error.what, error.why = "the node's release cannot find the accounts that have a key", ""
-                error.hint = "Upgrade it, or remove the key from each account with 'set-policy --accept-risk'"
+                error.hint = (
+                    "Upgrade it, or remove the key from each account with 'set-policy --accept-risk remaining-key'"
+                )
             raise
         found = {
             line.account: Policy(line.threshold, tuple((each.key, each.weight) for each in line.keys), line.version)

@@ -12,6 +12,7 @@ from p2pledger import core
 from p2pledger.client.access.cards import InstitutionCard, read_small_file
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.institution import NETWORK_JSON, Institution
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.cluster.restart_choice import Report, report_of
 from p2pledger.cluster.restart_plan import Plan, propose
 from p2pledger.engine.directory.applications import allow_installed
@@ -275,7 +276,7 @@ def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
 
 
 def _accepting(
-    plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None, on_trust: bool
+    plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None
 ) -> Genesis | None:
     """Verify a restart plan and return the genesis with it added; None if the local genesis already has it."""
     genesis = restartable_genesis(directory)
@@ -283,29 +284,29 @@ def _accepting(
         _require_hash(plan, known_hash)
         return None
     plan.require_approved(genesis)
-    if not (check(plan, directory, known_hash, institution) or genesis.vouches_for(plan.restart) or on_trust):
-        raise InvalidInput(
-            "too few founders have signed this restart with their original keys, and no node here knows the members",
-            why="whoever made the file may have invented its list of members",
-            hint="Nothing was done. If several members confirm the genesis hash, pass --accept-risk",
-            code="risk_not_accepted",
+    if not (check(plan, directory, known_hash, institution) or genesis.vouches_for(plan.restart)):
+        confirm_risk(
+            Risk.UNVERIFIED_SIGNERS,
+            "too few founders have signed this restart with their original keys, and no node here knows the members, "
+            "so whoever made the file may have invented them",
+            "Have several members confirm the genesis hash",
         )
     return genesis.restarted(plan.restart)
 
 
-def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None, *, on_trust: bool = False) -> None:
+def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None) -> None:
     """Accept a restart in the bare genesis file of an application or a light client."""
-    if (genesis := _accepting(plan, path, known_hash, None, on_trust)) is not None:
+    if (genesis := _accepting(plan, path, known_hash, None)) is not None:
         write_durably(path, genesis.encode())
 
 
-def accept(plan: Plan, institution: Institution, known_hash: bytes | None, *, on_trust: bool = False) -> None:
+def accept(plan: Plan, institution: Institution, known_hash: bytes | None) -> None:
     """Accept a restart in an institution's directory. After an interruption, a second call finishes the work.
 
-    With ``on_trust``, a matching ``known_hash`` suffices even if the list of members cannot be verified here.
+    If ``unverified-signers`` is accepted, a matching ``known_hash`` suffices without a check of the members.
     """
     directory = institution.directory
-    genesis = _accepting(plan, directory, known_hash, institution, on_trust)
+    genesis = _accepting(plan, directory, known_hash, institution)
     if genesis is None:
         return
     contacts, height = plan.record.contacts, plan.restart.header.height

@@ -61,5 +61,5 @@ def test_checks_that_too_few_validators_can_make_refuse_the_call(ledger):
     ledger.do("set_policy", account=A, policy=f"1 of {A},{leaked}").check()
     with pytest.raises(InvalidInput, match="cannot check whether a removed key"):
         ledger.do("set_policy", account=A, policy=f"1 of {A}")
-    with accept_risk():
+    with accept_risk("remaining-key"):
         assert ledger.do("set_policy", account=A, policy=f"1 of {A}").ok

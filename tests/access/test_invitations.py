@@ -142,7 +142,7 @@ def test_she_refuses_an_account_that_has_known_another_key(network, history):
     hers = new_key(network, name).checked_public_key
     account = network.do("open", opener=NODE, policy=f"1 of {theirs}" + f", {hers}" * (history == "shared")).made
     if history == "replaced":
-        with accept_risk():
+        with accept_risk("lockout,unchecked-key"):
             network.do("set_policy", account=account, policy=f"1 of {hers}")
     done = join(network, name, forge(network, name, account, registration(network, name, account)))
     assert done.code != 0
@@ -222,7 +222,7 @@ def test_a_maker_admits_nobody_before_the_checker_approves(network):
         network.run("node", "join", network.folder / "network.json", "-d", network.folder / name)
     account = network.do("open", opener=NODE, policy=f"1 of {keys['Ivy'].public_key.hex()}").made
     policy = f"2 of {keys['maker'].checked_public_key}, {keys['checker'].checked_public_key}"
-    with accept_risk():
+    with accept_risk("lockout"):
         network.do("set_policy", account="CCDC", policy=policy)
     registration(network, "Ivy", account, "CCDC").save(file := network.folder / "ivy.draft")
     post = "draft", "post", file, "--by", "CCDC", "-d", network.folder / "maker"

@@ -39,7 +39,7 @@ def test_the_node_overrules_its_stalled_index(tmp_path, monkeypatch):
         account = next(each.account for each in genesis.members if each.name == "B")
 
         def set_policy(*keys):
-            with sync.connect(tmp_path / "B") as ledger, accept_risk():  # The clerk's key returns.
+            with sync.connect(tmp_path / "B") as ledger, accept_risk("former-key,lockout"):  # The clerk's key returns.
                 policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
                 return ledger.do("set_policy", account="B", policy=policy).check().height
 
@@ -110,7 +110,7 @@ async def test_the_index_of_a_development_cluster_asks_its_node_too(tmp_path, mo
         ledger = await cluster.ledger("broker-1")
         index = await connect_index(ledger.client)
         (tmp_path / "sitecustomize.py.on").touch()
-        with accept_risk():
+        with accept_risk("lockout"):
             (
                 await ledger.do(
                     "set_policy", account="broker-1", policy=f"1 of {Keypair.generate().checked_public_key}"

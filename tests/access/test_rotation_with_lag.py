@@ -29,7 +29,7 @@ def connect_with(cluster, *keys):
 
 async def set_keys(ledger, *keys):
     policy = f"1 of {', '.join(each.checked_public_key for each in keys)}"
-    with accept_risk():
+    with accept_risk("former-key,lockout"):
         (await ledger.do("set_policy", account=MEMBER, policy=policy)).check()
 
 

@@ -9,7 +9,7 @@ ANN, BEN = key("ann").public_key, key("ben").public_key
 
 def hire_clerks(cluster, folder):
     policy = f"2 of {key('ann').checked_public_key}, {key('ben').checked_public_key}"
-    with accept_risk():
+    with accept_risk("lockout"):
         cluster.ledger().do("set_policy", account="broker-1", policy=policy).check()
     for name in ("ann", "ben"):
         (folder / name / "keys").mkdir(parents=True, mode=0o700)

@@ -220,10 +220,17 @@ COMMANDS = {
     "confidential withdraw": Way(f"@ {BOND}", notes, "pools"),
     # A digest of its arguments would reveal the owner, so its key refuses a repeat instead of recognising it.
     "confidential claw-back": Way(
-        f"{BOND} @ {B} --approver COURT --amount 1", two_notes, "pools", needs_key=True, repeat_codes=(1, 0)
+        f"{BOND} @ {B} --approver COURT --amount 1 --accept-risk revealed-owner",
+        two_notes,
+        "pools",
+        needs_key=True,
+        repeat_codes=(1, 0),
     ),
     "confidential claw-back --amount 2": Way(
-        f"{BOND} broker-3 {B} --approver COURT --document @", legal_document, "pools", repeat_codes=(1, 0)
+        f"{BOND} broker-3 {B} --approver COURT --accept-risk revealed-owner --document @",
+        legal_document,
+        "pools",
+        repeat_codes=(1, 0),
     ),
     "tx pay": Way(f"{A} {B} 5", stage="public"),
     "network stake add": Way(f"{A} 5000 CSDC", stage="public"),

@@ -109,7 +109,17 @@ def test_a_draft_of_a_contract_shows_its_terms(p2pledger: Command, place: Place,
 
 def test_a_bond_is_handed_to_the_ledger_with_its_term_sheet(p2pledger: Command, place: Place, tmp_path: Path) -> None:
     file, draft = saved(tmp_path / "bond.json", gracePeriod=None), tmp_path / "bond.draft"
-    service = ("contract", "service", file, "--asset", "CND100000017@CSDC", "--per", "200", "--accept-risk", *place)
+    service = (
+        "contract",
+        "service",
+        file,
+        "--asset",
+        "CND100000017@CSDC",
+        "--per",
+        "200",
+        "--accept-risk=other-register,no-calendar",
+        *place,
+    )
     assert p2pledger(*service, "--by", "CCDC", "--publisher", "CSDC", "--publisher", "ICBC", "--simulate").code == 0
     foreign = p2pledger(*service, "--by", "broker-1")
     assert (foreign.code, "the issuer announces" in foreign.talk) == (1, True)

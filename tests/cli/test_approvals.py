@@ -203,7 +203,14 @@ def test_clerks_of_an_institution_have_client_directories(tmp_path):
         keys = [KeyFile.load(tmp_path / x / "keys" / f"{x}.json").keypair.checked_public_key for x in ("ann", "ben")]
         market.healthy("A")
         market.at(
-            "A", "account", "set-policy", "--account", "A", "--policy", f"2 of {', '.join(keys)}", "--accept-risk"
+            "A",
+            "account",
+            "set-policy",
+            "--account",
+            "A",
+            "--policy",
+            f"2 of {', '.join(keys)}",
+            "--accept-risk=lockout",
         )
         request = market.at("ann", "account", "open", "--opener", "A", "--policy", "1 of ann", "--for-approval")
         assert market.at("ben", "account", "approval", "approve", request["id"])["status"] == "executed"

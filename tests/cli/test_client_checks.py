@@ -39,7 +39,7 @@ def test_rights_that_make_fractions_need_a_rounding(cluster):
     dates = {"record_day": "2026-03-10", "payment_day": "2026-03-11"}
     with pytest.raises(InvalidInput, match="makes fractions"):
         market.announce_action(**terms, **dates)
-    with accept_risk():
+    with accept_risk("repeated-action"):
         market.announce_action(**terms, **dates, rounding="down").check()
         market.announce_action(by="CCDC", salt=bytes(16), payment_day="2026-03-12").check()
 
@@ -68,4 +68,4 @@ def test_a_repeated_dividend_is_refused_and_a_special_one_is_confirmed(p2pledger
     assert announce("--amount", 2).code == 0
     assert "was announced before" in announce("--amount", 2).talk
     assert announce("--amount", 3).code == 2
-    assert announce("--amount", 3, "--accept-risk").code == 0
+    assert announce("--amount", 3, "--accept-risk=repeated-action").code == 0

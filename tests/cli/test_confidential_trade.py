@@ -50,8 +50,11 @@ def test_the_demonstration_and_the_commands(p2pledger, tmp_path):
         claw_back = "confidential", "claw-back", BOND, "broker-2", "CCDC", "--approver", "CBIRC", "--amount", 1_500
         assert "frozen_rest" in str(run(*claw_back, code=2))
         run("confidential", "release", BOND, "broker-2", "--approver", "CBIRC")
-        run(*claw_back, "--as-keeper", "--once", "C-1")
-        assert run(*claw_back[:-1], 1, "--once", "C-1", code=1)["reason"] == "key_reused"
+        assert run(*claw_back, "--as-keeper", code=2)["code"] == "risk_not_accepted"
+        run(*claw_back, "--as-keeper", "--once", "C-1", "--accept-risk=revealed-owner")
+        assert (
+            run(*claw_back[:-1], 1, "--once", "C-1", "--accept-risk=revealed-owner", code=1)["reason"] == "key_reused"
+        )
         assert held("broker-2") == (731, 0)
         run("confidential", "withdraw", "broker-2", BOND)
         assert held("broker-2") is None

@@ -56,7 +56,7 @@ def test_a_drafted_announcement_is_compared_again_before_it_settles(cluster, run
         words = "draft", "sign", ledger.post(second, by=B).id.hex(), A
     ledger.submit(ledger.sign(first)).check()
     assert run(*words).values["code"] == "risk_not_accepted"
-    assert run(*words, "--accept-risk").code == 0
+    assert run(*words, "--accept-risk=repeated-action").code == 0
 
 
 def test_a_contract_is_not_agreed_again_from_its_other_side(cluster, run, tmp_path):

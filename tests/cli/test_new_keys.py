@@ -85,7 +85,7 @@ def test_the_library_refuses_a_key_that_may_be_mistyped(cluster, operation):
                 call(operation, policy=policy, **fields)
             assert caught.value.code == code
     checked = ledger.operation(operation, policy=f"1 of {own},{NEW.checked_public_key}:2", **fields)
-    with accept_risk():
+    with accept_risk("unchecked-key"):
         plain = ledger.operation(operation, policy=f"1 of {own},{NEW.public_key.hex()}:2", **fields)
     assert dict(checked.policy.keys) == dict(plain.policy.keys) == {bytes.fromhex(own): 1, NEW.public_key: 2}
 
@@ -104,7 +104,7 @@ def test_commands_refuse_a_key_that_may_be_mistyped(cluster, run, tmp_path):
         done = run(*words, "--json")
         assert (done.code, done.values["code"]) == (2, "risk_not_accepted"), words
     assert (keys_of(cluster, "broker-2"), list(tmp_path.iterdir())) == (before, [])
-    assert run("account", "open", "--opener", "broker-2", *policy, "--accept-risk").code == 0
+    assert run("account", "open", "--opener", "broker-2", *policy, "--accept-risk=unchecked-key").code == 0
 
 
 def test_a_program_cannot_open_an_account_for_bytes_that_are_no_key(cluster):
@@ -178,7 +178,7 @@ def test_wrong_cards_cannot_lock_an_account(cluster, p2pledger, tmp_path):
     ):
         for more in (), ("--for-approval",), ("--draft", tmp_path / "change.draft"):
             assert change(threshold, *keys, more=("--json", *more)).values["code"] == "risk_not_accepted"
-    assert change(1, ann, more=("--accept-risk", "--simulate")).code == 0
+    assert change(1, ann, more=("--accept-risk=lockout", "--simulate")).code == 0
     assert p2pledger("keys", "rotate", "broker-5", "--overlap", 0, "-d", office).code == 0
     [new] = keys_of(cluster, "broker-5")
     refused = change(1, new, own)
@@ -236,7 +236,7 @@ def test_a_key_that_another_directory_has_rotated_out_stays_out(cluster, p2pledg
             with pytest.raises(InvalidInput, match="the party has removed key") as caught:
                 send([call])
             assert caught.value.code == "risk_not_accepted"
-        with accept_risk():
+        with accept_risk("former-key"):
             assert ledger.do("open", **opening).ok
         assert ledger.do("open", opener="broker-8", policy=f"1 of {new}").ok
 

@@ -65,7 +65,7 @@ def test_no_route_publishes_the_secret_of_a_late_claim(cluster, run, tmp_path):
     fulfil = "account escrow fulfil " + " ".join(f"--{name} {value}" for name, value in claim.items())
     for command in (fulfil, f"draft send {file}"):
         assert run(f"{command} --json").values["code"] == "risk_not_accepted"
-        assert run(f"{command} --accept-risk --json").values["reason"] == "escrow_ended"
+        assert run(f"{command} --accept-risk exposed-secret --json").values["reason"] == "escrow_ended"
 
 
 def test_a_claim_is_sent_alone_and_can_be_repeated(cluster):
@@ -131,7 +131,7 @@ def test_a_recovery_leaves_no_stolen_key_in_the_partys_other_accounts(cluster, r
     assert (done.code, second in done.talk) == (2, True)
     done = run(f"{start} {second}")
     assert (done.code, genesis_account_id("broker-7").hex() in done.talk) == (2, True)
-    with accept_risk():
+    with accept_risk("remaining-key"):
         ledger.market.start_recovery(account="broker-7", guardians="CCDC", policy=f"1 of {new}").check()
     assert "would still sign" in " ".join(run("party tasks broker-7").data.split())
     assert [run(f"{start} {account}").code for account in (second, "broker-7")] == [0, 0]
@@ -155,7 +155,7 @@ def test_adding_a_holiday_erases_no_other(cluster, run):
     amend = "market calendar set --by CSDC --name XTST --holidays"
     assert "would drop 2030-10-03" in run(f"{amend} 2030-11-01").talk
     assert run(f"{amend} 2030-10-03,2030-11-01").code == 0
-    assert run(f"{amend} 2030-11-01 --accept-risk").code == 0
+    assert run(f"{amend} 2030-11-01 --accept-risk dropped-item").code == 0
     market.set_calendar(**name, holidays="2030-11-01,2030-11-04,2030-11-05").check()
     assert code_of(market.set_calendar, **name, holidays="2030-11-04,without 2030-11-01") == "risk_not_accepted"
     market.set_calendar(**name, holidays="without 2030-11-01").check()

@@ -114,7 +114,7 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
     with sync.connect(market) as ledger:
         entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
-        with accept_risk():
+        with accept_risk("dropped-item"):
             ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
         ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
         ledger.market.set_book(venue="broker-8", symbol="1", security=BOND, money=CASH, tick="1", lot=1).check()

@@ -171,7 +171,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
         done = p2pledger(*line.split(), *place)
         assert done.code == 0, done.talk
     entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
-    with accept_risk():  # The new roles drop one.
+    with accept_risk("dropped-item"):  # The new roles drop one.
         ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
     ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
     ledger.market.set_book(venue="broker-8", symbol="BOND", security=BOND, money=CASH, tick="1", lot=1).check()

@@ -83,7 +83,7 @@ def test_the_past_is_read_by_the_keys_and_roles_of_today(cluster: sync.Cluster, 
     public = p2pledger("keys", "new", new, "--name", "broker-3", "--json").values["checked_public_key"]
     with alone(cluster, "broker-3") as old, alone(cluster, "audit") as auditor:
         assert past_views(old, "broker-3", height) == past_views(auditor, "audit", height) == ["told"] * 2
-        with accept_risk():
+        with accept_risk("unchecked-key,former-key,lockout,dropped-item"):
             old.do("set_policy", account="broker-3", policy=f"1 of {public} version 2").check()
             everybody.do(
                 "register_party", sponsor="admin", party="audit", name="audit", country="CN", roles="investor"

@@ -15,6 +15,7 @@ import trio
 from p2pledger import P2PLedgerError, accept_risk, connect
 from p2pledger.cli.output import command
 from p2pledger.cli.trading.market import send_operation
+from p2pledger.client.risks import Risk
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.notation.operations import format_operation_fields
@@ -75,7 +76,7 @@ async def write_fields(operation, directory):
 
 def succeeds(run):
     try:
-        with accept_risk():
+        with accept_risk(*Risk):
             run()
     except SystemExit as end:
         return not end.code

@@ -78,7 +78,7 @@ def open_market(market):
         "Alder",
         "--policy",
         "2 of ann/card.toml, ben/card.toml",
-        "--accept-risk",
+        "--accept-risk=lockout",
     )
 
 

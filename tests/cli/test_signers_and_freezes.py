@@ -38,7 +38,14 @@ def test_the_second_clerk_sees_the_question_and_the_first_clerk(cluster, run, tm
     assert (
         "for ever: Ann, Ben"
         in run(
-            "account", "set-policy", "--account", "broker-1", "--policy", policy, "--publish-names", "--accept-risk"
+            "account",
+            "set-policy",
+            "--account",
+            "broker-1",
+            "--policy",
+            policy,
+            "--publish-names",
+            "--accept-risk=lockout",
         ).talk
     )
     terms = {"assets": BOND, "record_day": time.strftime("%F", time.gmtime(time.time() + 600)), "closes_ms": "9d"}

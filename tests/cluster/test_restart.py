@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
+from p2pledger.client.risks import accept_risk
 from p2pledger.cluster import restarting
 from p2pledger.cluster.restart_choice import Report, restart_after
 from p2pledger.cluster.restart_plan import Plan
@@ -267,5 +268,8 @@ def test_a_restart_that_names_its_own_members_is_not_taken_on_trust(tmp_path: Pa
     restarting.accept_in_file(honest, file, honest.new_hash)
     assert Genesis.decode(file.read_bytes()).hash == honest.new_hash
     file.write_bytes(genesis.encode())
-    restarting.accept_in_file(forged, file, forged.new_hash, on_trust=True)
+    with accept_risk(), pytest.raises(InvalidInput, match="too few founders"):  # As for lost blocks.
+        restarting.accept_in_file(forged, file, forged.new_hash)
+    with accept_risk("unverified-signers"):
+        restarting.accept_in_file(forged, file, forged.new_hash)
     assert Genesis.decode(file.read_bytes()).hash == forged.new_hash

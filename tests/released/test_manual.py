@@ -42,6 +42,12 @@ class Edit(NamedTuple):
 OTHER_REGISTER = "that leaves out another register of its security"
 EDITS = (
     Edit(
+        "`--accept-risk revealed-owner`",
+        "docs/market/confidential.md",
+        "--amount 15",
+        "--amount 15 --accept-risk revealed-owner",
+    ),
+    Edit(
         "`publish_price` needs its `day`",
         "docs/start/programs.md",
         '"CSI-300", price)',
@@ -50,7 +56,9 @@ EDITS = (
     Edit(
         OTHER_REGISTER, "docs/market/contracts.md", "--by CCDC --per 1000000", "--by CCDC --per 1000000 --all-registers"
     ),
-    Edit(OTHER_REGISTER, "docs/market/corporate-actions.md", "--kind split", "--accept-risk --kind split"),
+    Edit(
+        OTHER_REGISTER, "docs/market/corporate-actions.md", "--kind split", "--accept-risk other-register --kind split"
+    ),
     Edit(OTHER_REGISTER, "docs/market/overview.md", "--kind interest", "--all-registers --kind interest"),
     Edit(
         "`import` with discrepancies",

@@ -71,7 +71,7 @@ async def test_no_trade_settles_twice(cluster, tmp_path, p2pledger, seed):
         assert (await buyer.holdings(BUYER))[BOND] == expected
 
 
-def test_the_command_warns_of_a_rival_or_refuses(cluster, p2pledger):
+def test_the_command_refuses_to_affirm_beside_a_rival(cluster, p2pledger):
     def run(*words):
         return p2pledger("instruction", *words, "--directory", cluster.directory)
 
@@ -82,7 +82,12 @@ def test_the_command_warns_of_a_rival_or_refuses(cluster, p2pledger):
     ):
         terms = f"--trade-date={TODAY}", "--settlement-date=2099-01-05", "--legs", side.legs
         assert run("enter", "--by", by, "--counterparty", other, option, side.reference, *terms).code == 0
-    for name, options, code in ("OLD", [], 0), ("NEW", [], 1), ("NEW", ["--separate", "on"], 0):
+    for name, options, code in (
+        ("OLD", [], 2),
+        ("OLD", ["--separate", "on"], 0),
+        ("NEW", [], 1),
+        ("NEW", ["--separate", "on"], 0),
+    ):
         digest = run("show", name, "--json").values["digest"]
         done = run("affirm", "--instruction", name, "--by", BUYER, "--legs", digest, *options)
         assert (done.code, "the same trade as your B-1" in done.talk) == (code, not options), done.talk

@@ -12,7 +12,9 @@ import typer
 from p2pledger.cli.confidential.shared import AssetArgument
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption, Only
 from p2pledger.cli.output import command, echo, emit, list_command, print_rows
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
 from p2pledger.cli.shared.sending import DraftSending, Sending
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -266,14 +268,15 @@ def claw_back(
     document: _Document = None,
     *,
     sending: _Seizing,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Take units from an owner's notes, and pay them out in public. The pool's regulator and a second one sign.
 
-    If only part of a note is taken, the rest is paid to its owner in public, which reveals the owner. A repeat with the
-    same --document, receiver and amount is refused, whoever the owner is. Give a further seizure its own --once.
+    Taking part of a note pays the rest to its owner in public, so it needs --accept-risk revealed-owner. A repeat with
+    the same --document, receiver and amount is refused, whoever the owner is. Give a further seizure its own --once.
 
     \b
-    Example: p2pledger confidential claw-back CND100000017@CSDC broker-1 broker-2 --approver PBOC --amount 40
+    Example: p2pledger confidential claw-back CND100000017@CSDC broker-1 broker-2 --approver PBOC --amount all
     """
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.confidential.oversight import build_seizure_orders
@@ -285,6 +288,9 @@ def claw_back(
     entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")
     units = sum(entry.amount for entry in entries) if amount == "all" else parse_amount(amount, pool.decimals, asset)
     orders = build_seizure_orders(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
+    if any(order.spared for order in orders):
+        sentence = "the rest of a note would be paid to its owner in public, which shows everybody the owner"
+        confirm({Risk.REVEALED_OWNER: [sentence]}, accept_risk, is_harmless=sending.simulate)
     if document and not sending.once and (sending.draft is None or _have_drafts_keys(remote, sending.node)):
         # The key's digest is public, so it must not depend on the owner.
         terms = (pool.asset + receiver + orders[0].document).hex()

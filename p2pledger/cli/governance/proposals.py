@@ -13,9 +13,10 @@ from p2pledger.cli.output import command, counted, echo, emit, list_command, pri
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import print_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
+from p2pledger.cli.shared.risks import AcceptedRisks, AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import DraftSending, Sending, finish, refuse_simulated_draft, with_key
 from p2pledger.cli.shared.views import emit_response, number_named, plain_of, read_view
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
@@ -62,7 +63,7 @@ def make(
     unknown_rules: _UnknownRules = False,
     *,
     sending: _Proposing,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Submit a proposal for a vote. Proposing does not count as voting for it.
 
@@ -94,7 +95,7 @@ def vote(
     unknown_rules: _UnknownRules = False,
     *,
     sending: DraftSending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Vote on a proposal. Each member votes once.
 
@@ -145,7 +146,7 @@ def decree(
     title: _Title = "",
     *,
     sending: _Proposing,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Make changes without a vote, as the designated operator.
 
@@ -320,9 +321,11 @@ async def _confirm_risks(
     operation: Propose | Decree | CastVote | WithdrawProposal,
     names: Names,
     *,
-    is_accepted: bool,
+    accepted: AcceptedRisks,
+    is_harmless: bool,
 ) -> None:
     """Check each option of a new proposal, or the option that a vote would carry."""
+    from p2pledger.client.api.checks.rival_proposals import describe_rival_proposals
     from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.cluster.risks import change_risks
     from p2pledger.primitives.market.changes import decode_change
@@ -337,7 +340,8 @@ async def _confirm_risks(
     for option in options:
         changes = [decode_change(data) for data in option.changes]
         risks += await change_risks(remote, client, changes, names, warn if isinstance(operation, Propose) else None)
-    confirm(risks, is_accepted=is_accepted)
+    rivals = await describe_rival_proposals(client, [operation])
+    confirm({Risk.HALT: risks, Risk.RIVAL_PROPOSAL: rivals}, accepted, is_harmless=is_harmless)
 
 
 def _carried(response: ProposalStatement, vote: CastVote) -> Sequence[Option]:
@@ -364,7 +368,7 @@ def _send(
     by: str,
     sending: Sending,
     *,
-    accept_risk: bool = False,
+    accept_risk: AcceptedRisks = None,
 ) -> None:
     """Sign and send the operation and print its proposal's status, or write it to a draft."""
 
@@ -399,7 +403,7 @@ def _send(
             else:
                 account, keys = account_named_by(names, by), members
             operation = await operation_by(client, account, names)
-            await _confirm_risks(remote, client, operation, names, is_accepted=accept_risk or sending.simulate)
+            await _confirm_risks(remote, client, operation, names, accepted=accept_risk, is_harmless=sending.simulate)
             if sending.draft is not None:
                 return await write_draft(client, [operation], names, sending.draft, account, None, sending.once)
             payer, keypairs = await find_payer_and_keys(client, [operation], keys.values(), names)

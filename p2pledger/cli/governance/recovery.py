@@ -86,7 +86,7 @@ def set_guardians(
     none: Annotated[bool, typer.Option("--none", help="Remove all guardians.")] = False,
     *,
     sending: _Sending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Set the guardians of an account. A later change takes effect only after the current time lock.
 
@@ -118,7 +118,7 @@ def start(
     suspend: Annotated[bool, typer.Option("--suspend", help="Suspend the current keys immediately.")] = False,
     *,
     sending: _Sending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """As guardians, replace an account's keys. The new keys take effect after the account's time lock.
 
@@ -143,7 +143,7 @@ def order(
     lock_hours: HoursOption = 72,
     *,
     sending: _Sending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """As two regulators, replace an account's keys. The new keys take effect after a time lock.
 

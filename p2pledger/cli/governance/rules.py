@@ -17,6 +17,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, Js
 from p2pledger.cli.output import command, counted, echo, emit
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import DirectSending
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.client.access.consortium import Consortium
@@ -91,7 +92,7 @@ def upgrade(
         int | None, typer.Option("--to", metavar="VERSION", help="The version to reach.", show_default="the newest")
     ] = None,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until that version is in force.")] = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
     *,
     common: Common,
 ) -> None:
@@ -220,7 +221,7 @@ def submit(
     ] = "",
     *,
     sending: DirectSending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Submit a proposal that a quorum has approved.
 
@@ -250,7 +251,7 @@ def submit(
         async with remote.connect(node=sending.node) as client:
             return await upgrade_risks(client, [operation], warn)
 
-    confirm(trio.run(risks), is_accepted=accept_risk or sending.simulate)
+    confirm({Risk.HALT: trio.run(risks)}, accept_risk, is_harmless=sending.simulate)
     if Gate.ACTIVATION_BY_OPERATION.applies(standing.in_force):
         sending.send(remote, [remote.payer(payer or "CCDC")], [], lambda decimals: [operation])
         if not sending.simulate:

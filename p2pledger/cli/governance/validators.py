@@ -15,8 +15,9 @@ import typer
 from p2pledger.cli.governance.node_keys import print_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, echo, emit, list_command, print_rows, short_id, table, wants_csv
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.cli.shared.risks import AcceptedRisks, AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import DirectSending
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.client.access.remote import RemoteNetwork
@@ -144,7 +145,7 @@ def propose(
     ] = None,
     *,
     common: Common,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Write a proposal to change the validator set. The file must not exist.
 
@@ -167,7 +168,7 @@ def propose(
     _, epoch, sets, _ = trio.run(validator_sets, remote, common.node)
     seats = changed(sets[-1][1].members, add or [], remove or [], weight or [])
     proposal = Proposal(genesis.network_id, epoch + EPOCHS_AHEAD, seats)
-    _confirm_risks(proposal, remote, common.node, is_accepted=accept_risk, is_early=True)
+    _confirm_risks(proposal, remote, common.node, accept_risk, is_early=True)
     proposal.save(file, fresh=True)
     _show(proposal, file, remote, common.as_json)
 
@@ -199,7 +200,7 @@ def submit(
     payer: Annotated[str, typer.Option("--payer", help="The member that submits the proposal.")] = "CCDC",
     *,
     sending: DirectSending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Submit a proposal that a quorum has approved.
 
@@ -212,14 +213,20 @@ def submit(
 
     remote, proposal = RemoteNetwork(sending.directory), Proposal.load(file)
     operation = proposal.operation()
-    _confirm_risks(proposal, remote, sending.node, is_accepted=accept_risk or sending.simulate)
+    _confirm_risks(proposal, remote, sending.node, accept_risk, is_harmless=sending.simulate)
     sending.send(remote, [remote.payer(payer)], [], lambda decimals: [operation])
     if not sending.simulate:
         print_time_lock(remote, sending.node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
 
 
 def _confirm_risks(
-    proposal: Proposal, remote: RemoteNetwork, node: str, *, is_accepted: bool, is_early: bool = False
+    proposal: Proposal,
+    remote: RemoteNetwork,
+    node: str,
+    accepted: AcceptedRisks,
+    *,
+    is_harmless: bool = False,
+    is_early: bool = False,
 ) -> None:
     import trio
 
@@ -229,7 +236,7 @@ def _confirm_risks(
         async with remote.connect(node=node) as client:
             return await seat_risks(remote, client, proposal.seats, warn if is_early else None)
 
-    confirm(trio.run(query), is_accepted=is_accepted)
+    confirm({Risk.HALT: trio.run(query)}, accepted, is_harmless=is_harmless)
 
 
 def _show(proposal: Proposal, file: Path, remote: RemoteNetwork | None, as_json: bool) -> None:

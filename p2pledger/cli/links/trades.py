@@ -12,7 +12,7 @@ from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pair
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, echo, emit, list_command, print_list, short_id, table
 from p2pledger.cli.shared.draft_output import DraftOption, print_draft
-from p2pledger.cli.shared.risks import AcceptRiskOption
+from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.views import LookOption, plain_of, time_text
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ def earmark(
     wait: _Wait = False,
     timeout: _Timeout = 60.0,
     draft: DraftOption = None,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
     directories: DirectoriesOption = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -110,9 +110,7 @@ def earmark(
     \b
     Example: p2pledger link earmark bond.terms --by broker-1
     """
-    from contextlib import nullcontext
 
-    from p2pledger.client.api.checks import upgrade_risks
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.relay.review import obstacles
     from p2pledger.services.relay.terms import load_terms
@@ -137,7 +135,7 @@ def earmark(
         found_status = await (linked.wait(terms, timeout_s=timeout) if wait else linked.status(terms))
         _print_result(found_status, as_json, must_settle=wait)
 
-    with upgrade_risks.accept_risk() if accept_risk else nullcontext():
+    with risk_scope(accept_risk):
         with_ledgers(directories, work)
 
 

@@ -82,7 +82,7 @@ def propose(
     directories: DirectoriesOption = None,
     as_json: JsonOption = False,
     no_caps: Annotated[bool, typer.Option("--no-caps", help="Remove the caps of the link that is renewed.")] = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Propose a link to another network, or renew one. The other network must vote a link back.
 

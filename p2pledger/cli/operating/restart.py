@@ -10,7 +10,8 @@ import typer
 from p2pledger.cli.operating.genesis import write_new
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, echo, emit, listing
-from p2pledger.cli.shared.risks import confirm, warn
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.cluster.restart_plan import Plan
@@ -21,9 +22,6 @@ app = typer.Typer(help="Restart a network that has lost its quorum.", no_args_is
 _MAX_NAMES: Final = 40
 
 PlanArgument = Annotated[Path, typer.Argument(help="The restart file.")]
-AcceptRiskOption = Annotated[
-    bool, typer.Option("--accept-risk", help="Proceed despite the reported risk, such as lost trades.")
-]
 HashOption = Annotated[
     str,
     typer.Option(
@@ -84,7 +82,7 @@ def propose(
     ],
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Choose the last block from the reports, and the new validators.
 
@@ -100,7 +98,7 @@ def propose(
     cards = [card for path in validators for card in parse_cards(read_toml(path, "card"), str(path))]
     plan = restarting.make_plan(institution, [restarting.load_report(path, genesis) for path in reports], cards)
     risks = _risks(plan, genesis)
-    confirm(risks + plan.stall_risks(), is_accepted=accept_risk)
+    confirm({Risk.LOST_BLOCKS: risks, Risk.HALT: plan.stall_risks()}, accept_risk)
     seated = {seat.key for seat in plan.restart.validators.members}
     old = {seat.key for each in plan.record.sets.values() for seat in each.members}
     if dropped := sorted(each.name for each in plan.record.reports if each.key in old - seated):
@@ -118,7 +116,8 @@ def show(file: PlanArgument, directory: InstitutionOption = DEFAULT_DIRECTORY, a
     from p2pledger.cluster import restarting
 
     plan = restarting.load_plan(file)
-    confirm(risks := _risks(plan, restarting.restartable_genesis(directory)), is_accepted=True)
+    risks = _risks(plan, restarting.restartable_genesis(directory))
+    confirm({Risk.LOST_BLOCKS: risks}, None, is_harmless=True)
     _show(plan, file, risks, as_json)
 
 
@@ -136,7 +135,7 @@ def sign(
     ] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Check a restart, and sign it with this institution's member key. Nothing is sent.
 
@@ -151,7 +150,7 @@ def sign(
     _require_new(out := out or Path(f"{institution.card.name}.approval"))
     is_checked = restarting.check(plan, directory, _hash(genesis_hash, directory), institution)
     risks = _risks(plan, restarting.restartable_genesis(directory))
-    confirm(risks + restarting.own_seat_risks(plan, institution), is_accepted=accept_risk)
+    confirm({Risk.LOST_BLOCKS: risks, Risk.HALT: restarting.own_seat_risks(plan, institution)}, accept_risk)
     keypairs = [KeyFile.load(path).keypair for path in keys or [institution.member_key_file]]
     restarting.sign(plan, directory, keypairs, out, is_second=replace)
     _show(plan, out, risks, as_json, state_checked=is_checked)
@@ -193,7 +192,7 @@ def accept(
     ] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Accept a signed restart. From then on, this directory refuses the old chain.
 
@@ -207,11 +206,13 @@ def accept(
     plan, known = restarting.load_plan(file), _hash(genesis_hash, directory)
     if genesis is not None and not genesis.is_file():
         raise InvalidInput("there is no genesis file here", where=str(genesis), code="no_file")
-    confirm(risks := _risks(plan, restarting.restartable_genesis(genesis or directory)), is_accepted=accept_risk)
-    if genesis is None:
-        restarting.accept(plan, Institution.load(directory), known, on_trust=accept_risk)
-    else:
-        restarting.accept_in_file(plan, genesis, known, on_trust=accept_risk)
+    risks = _risks(plan, restarting.restartable_genesis(genesis or directory))
+    confirm({Risk.LOST_BLOCKS: risks}, accept_risk)
+    with risk_scope(accept_risk):
+        if genesis is None:
+            restarting.accept(plan, Institution.load(directory), known)
+        else:
+            restarting.accept_in_file(plan, genesis, known)
     _show(plan, file, risks, as_json)
     echo("next: start the node and the programs that use this genesis")
 

@@ -25,6 +25,7 @@ from p2pledger.cli.programs.shared import (
 from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.draft_output import print_draft, write_draft
 from p2pledger.cli.shared.names import known_names
+from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import Sending, TimeoutOption, find_repeated, finish, refuse_simulated_draft, with_key
 from p2pledger.cli.shared.views import read_view
 from p2pledger.cli.trading.book_sending import sends
@@ -155,6 +156,7 @@ def deploy(
     ] = 1_024,
     *,
     sending: Sending,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Compile a Vyper file, deploy it with the constructor's arguments, and publish its source and ABI.
 
@@ -173,7 +175,8 @@ def deploy(
     async def prepare(_: Client, names: Names) -> PreparedCall:
         return prepare_deployment(names, now_ms(sending.directory), who, compiled, arguments, allow or (), **terms)
 
-    _send(who, sending, prepare, source=compiled.source, values=values, allow=allow, **terms)
+    with risk_scope(accept_risk):
+        _send(who, sending, prepare, source=compiled.source, values=values, allow=allow, **terms)
 
 
 @command

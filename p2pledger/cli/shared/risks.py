@@ -1,41 +1,45 @@
-"""The explicit confirmation of a step that could halt the network, lock an account or leak an order."""
+"""The option ``--accept-risk``, which lets a command pass the checks that it names."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext
-from typing import Annotated
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Annotated, TypeAlias
 
 import typer
 
 from p2pledger.cli.output import echo
+from p2pledger.client.risks import DEFAULT_RISKS, Risk, accepting, confirm_risks, parse_risks
+
+AcceptedRisks: TypeAlias = list[str] | None
+"""The values of the option. An empty text stands for the option without a value."""
 
 AcceptRiskOption = Annotated[
-    bool,
-    typer.Option("--accept-risk", help="Proceed despite the reported risk, such as a lost quorum or a mistyped key."),
+    AcceptedRisks,
+    typer.Option(
+        "--accept-risk",
+        metavar="RISK",
+        help="Proceed despite this risk, which a refusal has named; may be repeated (see 'p2pledger docs risks').",
+    ),
 ]
 
 
-def confirm(risks: Sequence[str], *, is_accepted: bool, override: str = "pass --accept-risk") -> None:
-    """Raise InvalidInput ``risk_not_accepted`` if there are risks.
+def risk_scope(accepted: AcceptedRisks) -> AbstractContextManager[None]:
+    """Return a context in which the checks of risks follow ``--accept-risk``."""
+    given = accepted or []
+    return accepting(parse_risks(given) | (DEFAULT_RISKS if "" in given else frozenset()))
 
-    If the user has accepted them, only print a warning.
+
+def confirm(found: Mapping[Risk, Sequence[str]], accepted: AcceptedRisks, *, is_harmless: bool = False) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for the risks that are not accepted, and print the others as warnings.
+
+    ``is_harmless`` accepts them all, for a command that only shows or simulates.
     """
-    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.display import escape_invisible
 
-    if risks and not is_accepted:
-        hint = f"Nothing was done. Remove the cause, or {override}"
-        raise InvalidInput(escape_invisible("; ".join(risks)), hint=hint, code="risk_not_accepted")
-    for risk in risks:
-        warn(risk)
-
-
-def risk_scope(is_accepted: bool) -> AbstractContextManager[None]:
-    """Return a context in which the library's own checks of risks follow ``--accept-risk``."""
-    from p2pledger.client.api.checks.upgrade_risks import accept_risk
-
-    return accept_risk() if is_accepted else nullcontext()
+    escaped = {risk: [escape_invisible(each) for each in sentences] for risk, sentences in found.items()}
+    with risk_scope(accepted), accepting(found if is_harmless else ()):
+        confirm_risks(escaped, "Remove the cause", warn)
 
 
 def warn(risk: str) -> None:

@@ -84,7 +84,7 @@ def agree(
     sending: Sending,
     write_text: WriteTextOption = None,
     document: DocumentOption = None,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Enter into a contract between two members, with the terms in a file. The ledger then makes its payments.
 
@@ -153,7 +153,7 @@ def service(
     ] = None,
     *,
     sending: Sending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
     all_registers: AllRegistersOption = False,
 ) -> None:
     """Let the ledger service a bond, with the terms in a file: coupons, instalments and redemption.

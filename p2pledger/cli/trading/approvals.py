@@ -17,6 +17,7 @@ from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, wa
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text
 from p2pledger.client.api.preparing.references import resolve_identifier
+from p2pledger.client.risks import Risk
 from p2pledger.primitives.chain.idempotency import NO_KEY
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ def show(identifier: _Request, common: Common) -> None:
 
 @app.command()
 @command
-def approve(identifier: _Request, sending: PlainSending, accept_risk: AcceptRiskOption = False) -> None:
+def approve(identifier: _Request, sending: PlainSending, accept_risk: AcceptRiskOption = None) -> None:
     """Sign a request. The last signature executes its steps; run it again to resume. Exit code 1 if one is refused.
 
     \b
@@ -97,7 +98,7 @@ def approve(identifier: _Request, sending: PlainSending, accept_risk: AcceptRisk
     from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
 
     async def confirm_risks(client: Client, operations: Sequence[Operation]) -> None:
-        confirm(await upgrade_risks(client, operations, warn), is_accepted=accept_risk)
+        confirm({Risk.HALT: await upgrade_risks(client, operations, warn)}, accept_risk)
 
     async def run(queue: ApprovalQueue) -> ApprovalRequest:
         queue.confirm = confirm_risks

@@ -16,6 +16,7 @@ from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, wa
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
 from p2pledger.cli.trading.booking_checks import SeparateOption, check_file
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
@@ -60,7 +61,7 @@ def sign(
     common: Common,
     timeout: TimeoutOption = 60.0,
     to_file: DraftOption = None,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
     for_approval: ForApprovalOption = False,
     separate: SeparateOption = False,
 ) -> None:
@@ -128,7 +129,7 @@ def merge(
 @app.command()
 @command
 def send(
-    file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOption = False, separate: SeparateOption = False
+    file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOption = None, separate: SeparateOption = False
 ) -> None:
     """Send a fully signed draft, and wait until it is final. Sending it again is safe.
 
@@ -150,7 +151,7 @@ def send(
 
     async def run() -> Ending:
         async with remote.connect(node=sending.node) as client:
-            confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
+            confirm({Risk.HALT: await upgrade_risks(client, draft.transaction.operations, warn)}, accept_risk)
             with risk_scope(accept_risk):
                 await confirm_claims(client, draft.transaction.operations)
                 await confirm_drafted(client, draft.transaction.operations)

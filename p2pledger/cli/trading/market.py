@@ -31,10 +31,11 @@ from p2pledger.cli.shared.names import (
     read_policy_cards,
     with_key_names,
 )
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
+from p2pledger.cli.shared.risks import AcceptedRisks, AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.cli.trading.operation_parsing import SWITCH, OperationCommand
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND, expand_references, record_kinds
+from p2pledger.client.risks import Risk
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
@@ -125,6 +126,7 @@ def operation_command(operation: str) -> Any:
     """
     from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING
     from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW
+    from p2pledger.client.api.checks.upgrade_risks import UPGRADE_OPERATIONS
     from p2pledger.client.api.market import EXTRA_FIELDS
     from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import note_on_omitted_terms, placeholder
@@ -141,14 +143,14 @@ def operation_command(operation: str) -> Any:
     has_on = any(item.name == "on" for item in kind.form)
     has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
     has_lists = kind.amends is not None and bool(kind.amends.lists)
-    has_risk = has_policy or has_lists or kind.__name__ in {*ANNOUNCING, *PRICING, FULFIL_ESCROW}
+    has_risk = has_policy or has_lists or kind.__name__ in {*ANNOUNCING, *PRICING, *UPGRADE_OPERATIONS, FULFIL_ESCROW}
 
     def run(
         sign: list[str] | None = None,
         *,
         sending: Sending,
         off: bool = False,
-        accept_risk: bool = False,
+        accept_risk: AcceptedRisks = None,
         publish_names: bool = False,
         all_registers: bool = False,
         **given: Any,
@@ -353,7 +355,7 @@ def send_operation(
         SideDefaults,
         names_booking,
         parse_with_defaults,
-        warn_of_rivals,
+        require_no_rival_side,
     )
     from p2pledger.client.api.preparing.zones import with_offsets
     from p2pledger.client.api.sending.idempotency import content_digest, request_digest
@@ -398,7 +400,7 @@ def send_operation(
             operations += await for_other_registers(client, first, texts, parse_other)
         operations = await with_confirmed_terms(client, operations, [texts] * len(operations))
         operations = await with_expected_terms(client, operations, is_draft=for_approval or draft is not None)
-        await warn_of_rivals(client, operations, warn)
+        await require_no_rival_side(client, operations, warn)
         return operations, names
 
     async def build(client: Client) -> list[list[Operation]]:
@@ -424,8 +426,7 @@ def send_operation(
         async with remote.connect(asker, node) as client:
             try:
                 operations, names = await asked_for(client)
-                override = "write a --draft and send it with 'draft send --accept-risk'"
-                confirm(await upgrade_risks(client, operations, warn), is_accepted=simulate, override=override)
+                confirm({Risk.HALT: await upgrade_risks(client, operations, warn)}, None, is_harmless=simulate)
                 payer, keypairs = await _signing(client, remote, operations, names, sign)
                 await require_deliverable(client, operations, keypairs)
                 if not simulate:

@@ -14,7 +14,7 @@ from p2pledger.cli.output import command, counted, echo, emit, list_command, pri
 from p2pledger.cli.shared.approvals import ForApprovalOption, request_approval
 from p2pledger.cli.shared.draft_output import operations_plain, print_draft, print_term_sheets
 from p2pledger.cli.shared.names import account_named_by, known_names
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, risk_scope, warn
+from p2pledger.cli.shared.risks import AcceptedRisks, AcceptRiskOption, confirm, risk_scope, warn
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
@@ -22,6 +22,7 @@ from p2pledger.cli.trading.booking_checks import warn_of_bookings
 from p2pledger.cli.unfinished import current_command
 from p2pledger.client.api.preparing.prefixes import is_prefix
 from p2pledger.client.api.preparing.references import resolve_identifier
+from p2pledger.client.risks import Risk
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ def post(
     key: KeyOption = None,
     *,
     sending: PlainSending,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
     for_approval: ForApprovalOption = False,
     separate: Annotated[
         bool,
@@ -185,7 +186,7 @@ def sign_posted(
     timeout_s: float,
     path: Path | None,
     *,
-    accept_risk: bool,
+    accept_risk: AcceptedRisks,
     separate: bool,
 ) -> None:
     """Sign a posted draft for each account in ``who``.
@@ -258,7 +259,7 @@ def _session(
     who: str = "",
     key: Sequence[Path] | None = None,
     timeout_s: float = 60.0,
-    accept_risk: bool = False,
+    accept_risk: AcceptedRisks = None,
 ) -> _T:
     import trio
 
@@ -272,7 +273,7 @@ def _session(
     keypairs = [*here.values(), *(KeyFile.load(each).keypair for each in key or ())]
 
     async def confirm_risks(client: Client, operations: Sequence[Operation]) -> None:
-        confirm(await upgrade_risks(client, operations, warn), is_accepted=accept_risk)
+        confirm({Risk.HALT: await upgrade_risks(client, operations, warn)}, accept_risk)
 
     async def run() -> _T:
         async with remote.connect("" if key else remote.member_if_local(who), node) as client:

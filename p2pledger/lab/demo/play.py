@@ -13,7 +13,7 @@ import hashlib
 import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -24,13 +24,13 @@ import trio
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.access.remote import decimals_of
 from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
-from p2pledger.client.api.checks.upgrade_risks import accept_risk
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.amendments import build_amendment
 from p2pledger.client.api.preparing.book_names import with_trading_fields
 from p2pledger.client.api.preparing.expected_terms import with_expected_terms
 from p2pledger.client.api.preparing.subscribing import convert_quantities
 from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE, with_offsets
+from p2pledger.client.risks import accepting
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -291,7 +291,7 @@ class _Player:
 
     async def _act(self, step: Step, act: Act) -> tuple[str, str, int, bool, str, str]:
         client = await self._client(act.by)
-        with accept_risk() if act.accepts_risk else nullcontext():
+        with accepting(act.accepted_risks):
             operations = await self._build_operations(client, step, act)
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)

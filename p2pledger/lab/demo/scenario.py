@@ -66,6 +66,7 @@ from typing import Any, Final, NoReturn
 
 from p2pledger.client.access.consortium import BANK, DEPOSITORIES, MemberPlan, validator_names
 from p2pledger.client.access.keyfiles import development_keypair
+from p2pledger.client.risks import Risk, parse_risks
 from p2pledger.engine.storage.files import read_input
 from p2pledger.lab.demo import venues
 from p2pledger.lab.demo.company_looks import VIEW_LOOKS
@@ -127,7 +128,7 @@ class Act:
     expect: str
     rule: str = ""
     measure: str = ""
-    accepts_risk: bool = False
+    accepted_risks: frozenset[Risk] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -408,7 +409,7 @@ class _Reader:
         if expect == OK:
             self.people.update(call.save for call in calls if call.save and call.operation == "open")
         rule, measure = self.value(table, "rule", str, ""), self.value(table, "measure", str, "")
-        return Act(by, sign, calls, expect, rule, measure, self.value(table, "accept_risk", bool, False))
+        return Act(by, sign, calls, expect, rule, measure, parse_risks([self.value(table, "accept_risk", str, "")]))
 
     def call(self, row: Mapping[str, Any]) -> Call:
         operation = self.one_of(self.value(row, "operation", str), self.operations, "operation", "unknown_operation")

@@ -244,7 +244,7 @@ class LinkedLedgers:
 
         With ``issue``, an issuer first issues the units that it delivers, in the same transaction. Raises InvalidInput
         ``bad_trade`` if a link would leave the trade half done, and ``risk_not_accepted`` if one of the trade's ledgers
-        is not connected, except within ``p2pledger.accept_risk()``.
+        is not connected, except within ``p2pledger.accept_risk("unchecked-link")``.
         """
         return await _send(self[on], await self._earmarking(terms, on, issue), timeout_s=timeout_s)
 

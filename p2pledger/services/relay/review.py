@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 
-from p2pledger.client.api.checks.upgrade_risks import is_risk_accepted
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.staleness import allow_stale
@@ -52,12 +52,12 @@ def require_connected(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> None:
     """
     connected = {hash_of(ledger.client) for ledger in ledgers.values()}
     missing = [part.ledger.hex()[:16] for part in terms.parts if part.ledger not in connected]
-    if missing and not is_risk_accepted():
-        raise InvalidInput(
-            f"the link cannot be checked without a connection to the ledger {', '.join(missing)}",
-            why="if that ledger has given up the trade or the link, you would deliver and get nothing",
-            hint="Nothing was earmarked. Give each ledger's directory, or use --accept-risk or p2pledger.accept_risk()",
-            code="risk_not_accepted",
+    if missing:
+        confirm_risk(
+            Risk.UNCHECKED_LINK,
+            f"the link cannot be checked without a connection to the ledger {', '.join(missing)}. If that ledger has "
+            "given up the trade or the link, you would deliver and get nothing",
+            "Give each ledger's directory",
         )
 
 

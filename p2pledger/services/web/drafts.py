@@ -11,13 +11,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection
-from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from itertools import product
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.checks import upgrade_risks
 from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.order_disclosure import restrictive_orders
@@ -27,6 +25,7 @@ from p2pledger.client.api.ledger_base import no_signers_error
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
 from p2pledger.client.api.sending.idempotency import attach_key
 from p2pledger.client.api.sending.outbox import digest_of
+from p2pledger.client.risks import accepting, parse_risks
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
 from p2pledger.market.conditions.parties import customer_of, holder_of
 from p2pledger.primitives.chain.idempotency import require_key
@@ -49,7 +48,7 @@ from p2pledger.services.web.read_context import NO_KEY, ReadContext
 from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand, File
-from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
+from p2pledger.services.web.submitting import OutcomeAnswer, RiskNames, Seconds, delivered
 
 _MAX_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")
@@ -158,11 +157,11 @@ async def draft_file(errand: Errand, id: Digest) -> File:
     )
 
 
-async def propose(errand: Errand, accept_risk: bool = False) -> DraftAnswer:
+async def propose(errand: Errand, accept_risk: RiskNames = "") -> DraftAnswer:
     """Add a draft, as a draft file or as JSON operations. It needs the token or signature of a signer. A copy of a
     stored draft adds its signatures. Operations with a risk, such as a list that drops an item, are refused unless
-    ``accept_risk`` is true."""
-    with upgrade_risks.accept_risk() if accept_risk else nullcontext():
+    ``accept_risk`` names the risk."""
+    with accepting(parse_risks([accept_risk])):
         return await add_draft(errand)
 
 
@@ -318,12 +317,12 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
 
 
 async def send(
-    errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool = False, accept_risk: bool = False
+    errand: Errand, id: Digest, seconds: Seconds = 30, separate: bool = False, accept_risk: RiskNames = ""
 ) -> OutcomeAnswer:
     """Submit a fully signed draft, and wait up to ``seconds`` for finality.
 
     A deal whose terms a signer has booked is refused, unless ``separate`` declares a further one. A hash lock's
-    claim that may fail is refused, unless ``accept_risk`` is true.
+    claim that may fail is refused, unless ``accept_risk`` names the risk.
     """
 
     def stored(context: ReadContext) -> Draft:
@@ -343,9 +342,8 @@ async def send(
     draft = await errand.read_state(stored)
     signed, batches = draft.signed, encode_deals(draft.transaction.operations)
     client = await errand.desk.client()
-    with upgrade_risks.accept_risk() if accept_risk else nullcontext():
+    with accepting(parse_risks([accept_risk])):
         await require_single_route(client, draft, "file")
-    if not accept_risk:
         await confirm_drafted(client, draft.transaction.operations)
     if batches and not separate:
         errand.require_height(await client.final_height())  # The index may lack the newest booking.

@@ -19,6 +19,7 @@ from p2pledger import core
 from p2pledger.client.api.checks.hash_locks import confirm_claims
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.sending.outbox import OutboxEntry
+from p2pledger.client.risks import Risk, accepting, is_accepted, parse_risks
 from p2pledger.engine.node.priority import is_urgent
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
@@ -41,6 +42,7 @@ from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand
 
+RiskNames = Annotated[str, within(0, 500)]
 Seconds = Annotated[int, within(0, 60)]
 MAX_TRANSACTIONS: Final = 1_000
 """The maximum number of transactions in one request."""
@@ -82,16 +84,16 @@ class OutcomeList:
     lines: tuple[OutcomeAnswer, ...]
 
 
-async def submit(errand: Errand, seconds: Seconds = 30, accept_risk: bool = False) -> OutcomeAnswer:
+async def submit(errand: Errand, seconds: Seconds = 30, accept_risk: RiskNames = "") -> OutcomeAnswer:
     """Submit a signed transaction, and wait up to ``seconds`` for finality. A hash lock's claim that may fail is
-    refused, since a block would publish its secret, unless ``accept_risk`` is true."""
+    refused, since a block would publish its secret, unless ``accept_risk`` names the risk."""
     return await delivered(errand, errand.body, seconds, accept_risk=accept_risk)
 
 
-async def submit_many(errand: Errand, seconds: Seconds = 30, accept_risk: bool = False) -> OutcomeList:
+async def submit_many(errand: Errand, seconds: Seconds = 30, accept_risk: RiskNames = "") -> OutcomeList:
     """Submit up to 1,000 independent signed transactions, and wait up to ``seconds`` for the finality of all. They may
     execute in any order. If one is malformed, none is submitted. The same holds for a hash lock's claim that may
-    fail, unless ``accept_risk`` is true."""
+    fail, unless ``accept_risk`` names the risk."""
     answer = OutcomeList(await _outcomes(errand, _listed(errand.body), seconds, accept_risk=accept_risk, is_list=True))
     await _write(errand, answer.lines, OutcomeList)
     return answer
@@ -111,7 +113,7 @@ async def simulate(errand: Errand) -> OutcomeAnswer:
     return await errand.answer(lambda context: _with_shortfalls(context, line, errand.body))
 
 
-async def delivered(errand: Errand, data: bytes, seconds: int, *, accept_risk: bool) -> OutcomeAnswer:
+async def delivered(errand: Errand, data: bytes, seconds: int, *, accept_risk: str) -> OutcomeAnswer:
     """Submit a signed transaction, and return its outcome within ``seconds``."""
     [answer] = await _outcomes(errand, [data], seconds, accept_risk=accept_risk)
     await _write(errand, (answer,), itemgetter(0))
@@ -119,13 +121,13 @@ async def delivered(errand: Errand, data: bytes, seconds: int, *, accept_risk: b
 
 
 async def _outcomes(
-    errand: Errand, transactions: Sequence[bytes], seconds: int, *, accept_risk: bool, is_list: bool = False
+    errand: Errand, transactions: Sequence[bytes], seconds: int, *, accept_risk: str, is_list: bool = False
 ) -> tuple[OutcomeAnswer, ...]:
     begun_s = time.monotonic()
     given, risky = _identified(transactions, errand.desk.genesis, is_list=is_list)
     _require_equal_copies(given)
     with errand.desk.room_for(given, guest=errand.guest):
-        if not accept_risk:
+        with accepting(parse_risks([accept_risk])):
             await _require_no_risk(errand, risky, is_list=is_list)
         note(outcomes=[(each.id, "pending") for each in given])
         found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
@@ -170,15 +172,15 @@ async def _require_no_risk(errand: Errand, transactions: Mapping[int, bytes], *,
             warning = ""
             with suppress(P2PLedgerError):  # The submitter need not be a reader.
                 warning = await errand.read_state(partial(find_repeated_deal, decision))
-            if warning:
-                hint = "Nothing was submitted. Reject the request, or for a further deal add ?accept_risk=true"
+            if warning and not is_accepted(Risk.REPEATED_DEAL):
+                hint = "Nothing was submitted. Reject the request, or for a further deal add ?accept_risk=repeated-deal"
                 raise InvalidInput("the request may repeat a deal", why=warning, hint=hint, code="risk_not_accepted")
         try:
             await confirm_claims(await errand.desk.client(), operations, data)
         except InvalidInput as error:
             error.where = f"transactions[{number}]" if is_list else ""
             if error.code == "risk_not_accepted":
-                error.hint = "Nothing was submitted. If the secret is public already, add ?accept_risk=true"
+                error.hint = "Nothing was submitted. If the secret is public already, add ?accept_risk=exposed-secret"
             raise
 
 

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 import trio
 
-from p2pledger.client.api.checks.upgrade_risks import accept_risk
 from p2pledger.client.api.preparing.amendments import build_amendment, fetch_terms
+from p2pledger.client.risks import accept_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.rulebook import BOOK
 from p2pledger.market.contracts.terms import Terms
@@ -119,7 +119,7 @@ def amend(world, record, *terms, reader="alice", earlier=(), may_drop=True):
     form = schema_of(kind)
     texts = format_fields(form, {field.name: getattr(record, field.name) for field in form}, NAMES)
     fields = {name: texts[name] for name in (*kind.amends.key, *kind.amends.own, *terms)}
-    with accept_risk() if may_drop else nullcontext():
+    with accept_risk("dropped-item") if may_drop else nullcontext():
         return trio.run(lambda: build_amendment(Client(world, reader), kind, fields, NAMES, earlier=earlier))
 
 

@@ -27,7 +27,7 @@ def policy(key, version=1):
 
 async def hand_over(ledger, account, key, version):
     """Give an account to a key that this ledger need not have."""
-    with accept_risk():
+    with accept_risk("unchecked-key,former-key,lockout"):
         return (await ledger.do("set_policy", account=account, policy=policy(key, version))).check()
 
 

@@ -79,7 +79,7 @@ class Market:
     def sign(self, name: str, file: Path | None = None) -> Path:
         file, out = file or self.founding, self.home / f"{name}.signature"
         is_older = FoundingFile.load(file).rules < NEWEST_RULES
-        self.at(name, "network", "genesis", "sign", file, "--out", out, *["--accept-risk"] * is_older)
+        self.at(name, "network", "genesis", "sign", file, "--out", out, *["--accept-risk=old-rules"] * is_older)
         return out
 
     def found(self, names: list[str], *more: object) -> None:

@@ -84,7 +84,7 @@ def test_a_migration_that_fails_on_the_real_state_is_refused_or_reported(market)
         assert refused.code != 0
         assert "ZeroDivisionError" in refused.talk
     assert len(list(market.folder("A").glob("application/*"))) == 1
-    market.at("A", "application", "upgrade", second, "--by", "A", "--accept-risk")
+    market.at("A", "application", "upgrade", second, "--by", "A", "--accept-risk=failing-upgrade")
     vote(market, 1, "A")
     waited = market.tried("A", "network", "proposal", "show", 1, "--wait")
     assert waited.code == 1

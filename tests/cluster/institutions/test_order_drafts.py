@@ -213,4 +213,4 @@ def test_a_guardian_who_cannot_check_the_other_accounts_accepts_the_risk(closed:
         assert post_by_http(closed, web, "Elm", "start_recovery", **fields)[0] == 403
     start = ("account", "recovery", "start", "Birch", "--by", "Elm", "--new-key", new)
     assert closed.tried("Elm", *start, "--json").values["code"] == "risk_not_accepted"
-    assert closed.tried("Elm", *start, "--accept-risk").code == 0
+    assert closed.tried("Elm", *start, "--accept-risk=remaining-key").code == 0

@@ -31,7 +31,7 @@ def test_signing_older_rules_needs_confirmation(market: Market) -> None:
     assert "warning: rules version 9 has faults" in p2pledger("network", "genesis", "show", market.founding).talk
     sign = ("network", "genesis", "sign", market.founding, "--out", out := market.home / "A.signature")
     assert (market.tried("A", *sign, "--json").values["code"], out.exists()) == ("risk_not_accepted", False)
-    assert (market.tried("A", *sign, "--accept-risk").code, out.exists()) == (0, True)
+    assert (market.tried("A", *sign, "--accept-risk=old-rules").code, out.exists()) == (0, True)
 
 
 @pytest.mark.parametrize(("options", "expected"), [((), 1), (("--set", "voted_powers=0"), 0)])

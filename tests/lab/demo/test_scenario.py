@@ -241,7 +241,9 @@ fields = {{ by = "CSDC", asset = "CND100000017@CSDC", countries = "{0}" }}
 expect = "ok"
 """
     path = tmp_path / "risk.toml"
-    path.write_text(GOOD.partition("[[step]]")[0] + step.format("CN") + step.format("DE") + "accept_risk = true")
+    path.write_text(
+        GOOD.partition("[[step]]")[0] + step.format("CN") + step.format("DE") + 'accept_risk = "dropped-item"'
+    )
     assert play(path)[0] == 0
 
 

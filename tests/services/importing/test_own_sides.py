@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from p2pledger import Reason, accept_risk, sync
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.options import options_for
 from p2pledger.services.importing import Format, draft_mapping, import_market_sync
 from p2pledger.services.importing.corrections import Corrections
@@ -180,7 +181,7 @@ def test_a_file_loads_again_after_its_side_has_changed(tmp_path, event):
             ledger.accept_break(*ledger.trade_breaks(SELLER)).check()
         if event == "split":
             terms = {"kind": "split", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{BOND},2,1"}
-            with accept_risk():  # The other register of the bond plays no part.
+            with accept_risk("other-register"):  # The other register of the bond plays no part.
                 ledger.do("announce_reorganisation", by="CCDC", **terms).check()
         for days in (2, 1, 3, 3):
             firms.delivered(days)
@@ -209,7 +210,7 @@ def test_an_import_does_not_restate_the_side_of_another_interface(firms):
 
 
 @pytest.mark.slow
-def test_the_library_warns_before_it_affirms_beside_a_rival(tmp_path, caplog, p2pledger):
+def test_the_library_does_not_affirm_beside_a_rival(tmp_path, p2pledger):
     with started(tmp_path) as cluster:
         firms, ledger, steps = Firms(cluster, tmp_path), cluster.ledger(), []
         for quantity in range(1, 8):
@@ -219,13 +220,14 @@ def test_the_library_warns_before_it_affirms_beside_a_rival(tmp_path, caplog, p2
         ledger.do("affirm", **steps[0]).check()
         instruct(firms, BUYER, 90, 1_234, reference="OURS")
         ledger.do("affirm", **steps[1], separate=True).check()
-        assert "twice" not in caplog.text
-        ledger.do("affirm", **steps[2]).check()
-        ledger.do("affirm", **steps[3] | {"instruction": steps[3]["instruction"][:12]}).check()
-        assert all(each.ok for each in ledger.each_of([("affirm", each) for each in steps[4:6]]))
-        assert caplog.text.count("same trade as your OURS") == 4
+        for step in steps[2], steps[3] | {"instruction": steps[3]["instruction"][:12]}:
+            with pytest.raises(InvalidInput, match="same trade as your OURS"):
+                ledger.do("affirm", **step)
+        with pytest.raises(InvalidInput, match="same trade as your OURS"):
+            ledger.each_of([("affirm", each) for each in steps[4:6]])
         flags = options_for("affirm", steps[6])
-        assert "your OURS" in p2pledger("instruction", "affirm", *flags, "-d", cluster.directory).talk
+        refused = p2pledger("instruction", "affirm", *flags, "-d", cluster.directory)
+        assert (refused.code, "your OURS" in refused.talk) == (2, True)
 
 
 def test_a_correction_keeps_the_change_that_a_clerk_makes_meanwhile(tmp_path, monkeypatch):

@@ -175,7 +175,7 @@ def test_blotters_do_not_repeat_a_venues_trade_that_settled_after_a_merger(firms
     (held := firms.folder / "holdings.csv").write_text(f"party,instrument,quantity\nCCDC,{new},1000000000000")
     import_market_sync([path, held], firms.cluster.directory).check()
     terms = {"kind": "merger", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{new}@CSDC,2,1"}
-    with accept_risk():  # The other register of the bond plays no part.
+    with accept_risk("other-register"):  # The other register of the bond plays no part.
         ledger.do("announce_reorganisation", by="CCDC", **terms).check()
 
     def delivered():

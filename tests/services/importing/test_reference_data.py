@@ -136,7 +136,7 @@ def test_a_customers_key_does_not_stand_in_for_a_clerks_firm(cluster, tmp_path, 
     load(cluster.directory, parties=parties, instruments=INSTRUMENTS + MONEY, holdings=holdings).check()
     home, ledger = directory_of(cluster, tmp_path / "clerk", "broker-1", "Carla"), cluster.ledger()
     keys = KeyFile.load(home / "keys/broker-1.json").keypair, Keypair.generate()
-    with accept_risk():
+    with accept_risk("lockout"):
         ledger.do(
             "set_policy", account="broker-1", policy="2 of " + ", ".join(x.checked_public_key for x in keys)
         ).check()

@@ -127,7 +127,7 @@ def test_a_row_from_before_a_split_states_the_old_units(firms):
     firms.due = TODAY + timedelta(4)
     firms.load(SELLER, "A,7,70").check()
     terms = {"kind": "split", "asset": BOND, "record_day": str(TODAY + timedelta(1)), "outturns": f"{BOND},2,1"}
-    with accept_risk():
+    with accept_risk("other-register"):
         firms.cluster.ledger().do("announce_reorganisation", by="CCDC", **terms).check()
     firms.delivered(2)
     assert firms.delivered(1) == firms.opening

@@ -124,7 +124,7 @@ def test_repos_and_redemptions_are_posted_against_payment(office: Office, cluste
     for kind, units in (("pledged_repo", 10), ("title_transfer", 20)):
         do.open_repo(**sides, kind=kind, asset=BOND, units=units, rate="3.65%").check()
     days = {"record_day": office.day(3), "payment_day": office.day(4)}
-    with accept_risk():
+    with accept_risk("other-register"):
         do.announce_action(by="CCDC", kind="redemption", asset=BOND, per=1, money=CASH, amount="0.01", **days).check()
     ledger.transfer("broker-8", "CCDC", CASH, 200_000).check()
     do.fund_action(

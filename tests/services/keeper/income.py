@@ -24,7 +24,7 @@ async def announce(desk, kind, amount, days):
     market, today = desk.ledger.market, time.time_ns() // 1_000_000 // DAY_MS
     dates = {"record_day": day_text(today + days), "payment_day": day_text(today + days + 7)}
     terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "100", "amount": amount}
-    with accept_risk():  # The bond's other register is left out.
+    with accept_risk("other-register"):  # The bond's other register is left out.
         action = (await market.announce_action(kind=kind, **terms, **dates)).check().made
     (await market.fund_action(action=action, money=CNY, amount=amount)).check()
 

@@ -26,7 +26,7 @@ async def test_an_owner_that_has_withdrawn_gets_its_share_of_the_arrears():
 
         dates = {"record_day": day_text(today + 1), "payment_day": day_text(today + 8)}
         terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "1", "amount": "100"}
-        with accept_risk():  # The bond's other register is left out.
+        with accept_risk("other-register"):  # The bond's other register is left out.
             (await ledger.market.announce_action(kind="redemption", **terms, **dates)).check()
         (await ledger.transfer(C, "CCDC", CNY, 6_000)).check()
         await desk.cluster.fast_forward("40d")

@@ -37,7 +37,7 @@ async def pay_coupon(desk):
     (await ledger.transfer(C, "CCDC", CNY, 3_000_000)).check()
     terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "1", "amount": "1"}
     dates = {"record_day": day_text(today + 1), "payment_day": day_text(today + 8)}
-    with accept_risk():
+    with accept_risk("other-register"):
         action = (await ledger.market.announce_action(kind="interest", **terms, **dates)).check().made
     (await ledger.market.fund_action(action=action, money=CNY, amount="3000000")).check()
     await desk.cluster.fast_forward("10d")

@@ -38,7 +38,7 @@ def test_an_earmark_needs_a_connection_to_the_other_ledger_or_an_accepted_risk(p
         with pytest.raises(InvalidInput) as raised:
             alone.earmark(terms, "securities")
         assert (raised.value.code, linked.trades("securities")) == ("risk_not_accepted", ())
-        with accept_risk():
+        with accept_risk("unchecked-link"):
             alone.earmark(terms, "securities").check()
     linked.earmark(terms, "cash").check()
     assert linked.wait(terms).status == "settled"
@@ -347,7 +347,7 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
         alone = "earmark", "one", "--by", "broker-1"
         for more in (), ("--draft", "unchecked"):
             assert "the link cannot be checked" in link(*alone, *more, ledgers="a", code=2)
-        assert "waits for an earmark or a refusal on b" in link(*alone, "--accept-risk", ledgers="a")
+        assert "waits for an earmark or a refusal on b" in link(*alone, "--accept-risk=unchecked-link", ledgers="a")
         assert f"broker-1 delivers 50 {BOND}" in link("trades", "broker-1")
         assert "settling" in link("earmark", "one", "--by", "broker-2")
         assert json.loads(link("finish", trade[:12], "--json"))["status"] == "settled"

@@ -71,7 +71,7 @@ def play(cluster: sync.Cluster) -> None:
         market.affirm(account=side, instruction="VENUE-1", legs=digest).check()
     market.settle(by="broker-5", instruction="VENUE-1").check()
     income = {"asset": BOND, "kind": "interest", "money": CASH, "record_day": day(20), "payment_day": day(30)}
-    with accept_risk():
+    with accept_risk("other-register"):
         market.announce_action(by="CCDC", per=100, amount=100, rate="3%", days=1, year_days=2, **income).check()
     terms = Terms.read(
         {

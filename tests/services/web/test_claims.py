@@ -30,10 +30,10 @@ def test_a_late_claim_needs_accepted_risk(cluster, web):
     before = ledger.holdings("broker-2").get(BOND, 0)
     for path, body in routes.items():
         problem = post(web, path, body)
-        assert (problem["code"], "accept_risk=true" in problem["hint"]) == ("risk_not_accepted", True)
+        assert (problem["code"], "accept_risk=exposed-secret" in problem["hint"]) == ("risk_not_accepted", True)
     assert ledger.holdings("broker-2").get(BOND, 0) == before
     for path, body in routes.items():
-        answer = post(web, f"{path}?accept_risk=true", body)
+        answer = post(web, f"{path}?accept_risk=exposed-secret", body)
         assert {(line["state"], line["code"]) for line in answer.get("lines", [answer])} == {("final", "ok")}
     assert cluster.ledger().holdings("broker-2")[BOND] == before + 2
 

@@ -133,7 +133,7 @@ def test_a_draft_drops_an_item_of_a_list_only_on_purpose(cluster: Cluster, web: 
     cluster.ledger().market.open_channel(**channel, writers="broker-2").check()
     other = body("open_channel", channel, writers=["broker-3"]).encode()
     assert "would drop broker-2" in web.post("drafts", other, status=400, **token)["detail"]
-    assert web.post("drafts?accept_risk=true", other, **token)["id"]
+    assert web.post("drafts?accept_risk=dropped-item", other, **token)["id"]
     named = body("open_channel", channel, writers=["broker-4", "without broker-2"]).encode()
     assert web.post("drafts", named, **token)["id"]
 

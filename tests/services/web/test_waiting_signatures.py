@@ -22,7 +22,7 @@ def trade(amount):
 
 def test_an_approval_is_refused_beside_a_deal_that_came_after_its_request(cluster, web, p2pledger, tmp_path):
     ledger = cluster.ledger()
-    with accept_risk():
+    with accept_risk("unchecked-key,lockout"):
         ledger.market.set_policy(account=BUYER, policy=f"2 of {BUYER}, {COLLEAGUE} version 2").check()
     side = {"by": SELLER, "counterparty": BUYER, "salt": os.urandom(16), **trade(70)}
     sale = ledger.operation("instruct", **side)

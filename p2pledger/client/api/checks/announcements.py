@@ -25,8 +25,8 @@ from p2pledger.client.api.checks.registers import (
     is_same_event,
     kind_text,
 )
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
@@ -114,6 +114,7 @@ def _has_derived_salt(announcement: _Announcement) -> bool:
 def _confirm_twins(subject: str, records: Sequence[_Record]) -> None:
     if twins := [each.id.hex()[:16] for each in records if each.is_twin and each.status not in _WITHOUT_EFFECT]:
         confirm_risk(
+            Risk.REPEATED_ACTION,
             f"{subject} may repeat {', '.join(twins)}, and both would take effect",
             "To correct it, withdraw or cancel it first. To add a further one, give it a salt of its own",
         )

@@ -11,7 +11,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final, cast
 
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -75,7 +75,11 @@ async def confirm_claims(client: Client, operations: Sequence[Operation], signed
     claims = [each for each in fulfilments if each.preimage]
     for claim in claims:
         if cause := await _find_obstacle(client, claim, signed, is_alone=len(claims) == len(expanded)):
-            confirm_risk(f"the secret would become public, but may not claim its escrow: {cause}", _IF_PUBLIC)
+            confirm_risk(
+                Risk.EXPOSED_SECRET,
+                f"the secret would become public, but may not claim its escrow: {cause}",
+                _IF_PUBLIC,
+            )
 
 
 async def _find_obstacle(client: Client, claim: FulfilEscrow, signed: bytes, *, is_alone: bool) -> str:

@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from p2pledger.client.api.checks.order_disclosure import fetch_owner
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.signers.retired import current_path
 from p2pledger.primitives.chain.transactions import Open, SetPolicy
@@ -69,6 +69,7 @@ async def with_checked_policy(
     unchecked = _find_unchecked_keys(written, {*names.keys.values(), *dict(before.keys if before else ())})
     if unchecked:
         confirm_risk(
+            Risk.UNCHECKED_KEY,
             f"key {unchecked[0].hex()} has no check digits, and a typing error in it could lock the account",
             "Give the key as 'p2pledger keys show' prints it for policies, which is Keypair.checked_public_key, "
             "or give its card or the name of its key file",
@@ -94,6 +95,7 @@ async def with_checked_policy(
         others = []
     if others:
         confirm_risk(
+            Risk.REMAINING_KEY,
             f"a removed key would still sign for the party's other accounts: {_listed(others)}",
             "Change their policies first, or replace your own key in all accounts with 'p2pledger keys rotate'",
         )
@@ -145,13 +147,17 @@ def confirm_no_former_key(keys: Iterable[bytes], former: Mapping[bytes, str]) ->
     """Raise InvalidInput ``risk_not_accepted`` for a key that ``fetch_former_keys`` has listed."""
     for key in sorted(former.keys() & keys):
         risk = f"the policy would put a rotated key back in force: {former[key]}"
-        confirm_risk(risk, "Use the owner's present card, since a card from before the rotation has the old key")
+        confirm_risk(
+            Risk.FORMER_KEY, risk, "Use the owner's present card, since a card from before the rotation has the old key"
+        )
 
 
 def _confirm_no_founders_key(genesis: Genesis, account: bytes, keys: set[bytes]) -> None:
     for member in genesis.members:
         if member.account != account and any(key in keys for key, _ in member.policy.keys):
-            confirm_risk(f"a key of the member {member.name} would sign for this account", "Check the cards")
+            confirm_risk(
+                Risk.FOREIGN_KEY, f"a key of the member {member.name} would sign for this account", "Check the cards"
+            )
 
 
 async def _confirm_way_back(client: Queries, account: bytes, policy: Policy, unproven: set[bytes]) -> None:
@@ -166,6 +172,7 @@ async def _confirm_way_back(client: Queries, account: bytes, policy: Policy, unp
         guardians = ()
     if not guardians or not all(each.guardians for each in guardians):  # A pending change may remove them.
         confirm_risk(
+            Risk.LOCKOUT,
             "the account would be locked if its new keys are wrong or lost, since it has no guardians",
             "Name guardians first, with 'p2pledger account recovery set'. Or add the keys first, and require them once "
             "they have signed",
@@ -180,12 +187,14 @@ async def _confirm_recovery(client: Client, account: bytes, policy: Policy) -> N
         if error.code != "not_entitled":
             raise
         confirm_risk(
+            Risk.REMAINING_KEY,
             "a replaced key may still sign for the party's other accounts, which you may not read",
             "Ask the owner whether it has other accounts, and recover those too",
         )
         return
     if exposed:
         confirm_risk(
+            Risk.REMAINING_KEY,
             f"a replaced key would still sign for the party's other accounts: {_listed(exposed)}",
             "Change their policies first. Or recover them too, and accept this risk for all but the last",
         )
@@ -215,6 +224,7 @@ async def _find_accounts(client: Queries, party: bytes, keys: set[bytes]) -> lis
     except RequestFailed as error:
         if error.code == "unknown_view":
             confirm_risk(
+                Risk.REMAINING_KEY,
                 "the node's release cannot check whether a removed key still signs for the party's other accounts",
                 "Upgrade the node, or check the policies of those accounts yourself",
             )

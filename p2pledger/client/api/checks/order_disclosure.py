@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from p2pledger.client.api.checks.upgrade_risks import is_risk_accepted
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.names import fetch_node_names
+from p2pledger.client.risks import Risk, confirm_risks
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -79,13 +79,8 @@ async def confirm_disclosure(client: Client, operations: Sequence[Operation], wa
         warn(f"regulators, auditors and the operators of nodes ({named}) can read a posted order")
         return
     risk = f"the target can read a posted order before it takes effect: {escape_invisible(reason)}"
-    if not is_risk_accepted():
-        hint = (
-            "Nothing was posted. Collect the signatures in a draft file, and send it with 'p2pledger draft send'. "
-            "To post it anyway, use 'draft post --accept-risk' or p2pledger.accept_risk()"
-        )
-        raise InvalidInput(risk, hint=hint, code="risk_not_accepted")
-    warn(f"{risk}. A draft file stays private until it is sent")
+    remedy = "Collect the signatures in a draft file, which stays private, and send it with 'p2pledger draft send'"
+    confirm_risks({Risk.READABLE_ORDER: [risk]}, remedy, warn)
 
 
 async def _find_disclosure(

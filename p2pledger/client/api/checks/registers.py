@@ -13,9 +13,9 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
 from p2pledger.client.api.checks.open_actions import Action, decode_terms, fetch_open_actions
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.preparing.amendments import fetch_all_terms
 from p2pledger.client.api.preparing.names import all_decimals
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
@@ -106,10 +106,10 @@ async def confirm_action(client: Client, action: Action, together: Sequence[Oper
         proceeds = [_proceeds(each, decimals) for each in counterparts if is_same_event(each, action)]
         if not proceeds:
             risk = f"no {event} is announced for {asset_text(other)}, whose holders would be left out"
-            confirm_risk(risk, _REMEDY)
+            confirm_risk(Risk.OTHER_REGISTER, risk, _REMEDY)
         elif _proceeds(action, decimals) not in proceeds:
             risk = f"the {event} gives the holders of {asset_text(other)} another amount or ratio"
-            confirm_risk(risk, "Give all registers the same terms")
+            confirm_risk(Risk.UNEQUAL_REGISTERS, risk, "Give all registers the same terms")
 
 
 async def confirm_withdrawal(client: Client, withdrawal: WithdrawAction, together: Sequence[Operation]) -> None:
@@ -131,7 +131,9 @@ async def confirm_withdrawal(client: Client, withdrawal: WithdrawAction, togethe
     for other, found in (await fetch_open_actions(client, [each.asset for each in siblings])).items():
         if keeps_event(other, found):
             event = f"{kind_text(action)} on {day_text(action.record_day)}"
-            confirm_risk(f"the {event} would stay announced for {asset_text(other)}", _WITHDRAWAL_REMEDY)
+            confirm_risk(
+                Risk.OTHER_REGISTER, f"the {event} would stay announced for {asset_text(other)}", _WITHDRAWAL_REMEDY
+            )
 
 
 async def confirm_servicing(client: Client, bond: ServiceBond, together: Sequence[Operation]) -> None:
@@ -153,7 +155,11 @@ async def confirm_servicing(client: Client, bond: ServiceBond, together: Sequenc
         wanted = encode(per), encode(bond.terms)
         if all((each[names.index("per")], each[names.index("terms")]) != wanted for each in versions):
             state = "is serviced on other terms" if versions else "is not serviced, so its holders would be left out"
-            confirm_risk(f"{asset_text(other.asset)} {state}", _REMEDY)
+            confirm_risk(
+                Risk.UNEQUAL_REGISTERS if versions else Risk.OTHER_REGISTER,
+                f"{asset_text(other.asset)} {state}",
+                _REMEDY,
+            )
 
 
 def is_same_event(one: Action, other: Action) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from decimal import Decimal, InvalidOperation
 from typing import TYPE_CHECKING, Final
 
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import decode
 from p2pledger.primitives.decimals import EXACT
@@ -43,7 +43,11 @@ _ORDINARY_SHARE: Final = "ES"
 async def confirm_unit_prices(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for a price that looks like a percentage, or log an accepted one."""
     for risk in await find_percent_prices(client, operations):
-        confirm_risk(risk, "Give the price of one unit; a bond also needs its face value ('asset set-face-value')")
+        confirm_risk(
+            Risk.PERCENT_PRICE,
+            risk,
+            "Give the price of one unit; a bond also needs its face value ('asset set-face-value')",
+        )
 
 
 async def find_percent_prices(client: Client, operations: Sequence[Operation]) -> list[str]:

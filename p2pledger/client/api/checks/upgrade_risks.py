@@ -8,19 +8,20 @@ commands and the library ask them.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from contextvars import ContextVar
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 import trio
 
+from p2pledger.client.api.checks.rival_proposals import describe_rival_proposals
 from p2pledger.client.api.client import Client
+from p2pledger.client.risks import Risk, confirm_risks
 from p2pledger.engine.rpc.connection import Endpoint, RequestFailed
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.engine.rpc.queries import request_error
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
@@ -37,44 +38,13 @@ _MAX_SHOWN_NODES: Final = 10
 UPGRADE_OPERATIONS: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
 """The operations that can support a rules upgrade. They are listed by name, to avoid importing their modules."""
 _log: Final = logging.getLogger("p2pledger")
-_is_risk_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
-
-
-@contextmanager
-def accept_risk() -> Iterator[None]:
-    """Let a ``Ledger`` propose, support and submit rules that no quorum of validators can run, within this block.
-
-    Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
-    task or thread that enters it and the tasks started in it, with all three clients.
-
-    It also lets a regulator post an order that its target could read, skips the checks of a policy's new and removed
-    keys, lets an amendment drop items of a list, and sends a hash lock's secret although its claim may fail.
-    In general, it turns each refusal with the code ``risk_not_accepted`` into a logged warning.
-    """
-    token = _is_risk_accepted.set(True)
-    try:
-        yield
-    finally:
-        _is_risk_accepted.reset(token)
-
-
-def is_risk_accepted() -> bool:
-    """Return whether the caller is within ``accept_risk``."""
-    return _is_risk_accepted.get()
-
-
-def confirm_risk(risk: str, remedy: str) -> None:
-    """Raise InvalidInput ``risk_not_accepted``, or log the risk if it is accepted."""
-    if not _is_risk_accepted.get():
-        hint = f"Nothing was sent. {remedy}. --accept-risk or p2pledger.accept_risk() skips this check"
-        raise InvalidInput(risk, hint=hint, code="risk_not_accepted")
-    _log.warning("%s", risk)
 
 
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for the risks of these operations, or log those that are accepted."""
-    if risks := await upgrade_risks(client, operations, _log.warning):
-        confirm_risk("; ".join(risks), "Remove the cause")
+    halts = await upgrade_risks(client, operations, _log.warning)
+    rivals = await describe_rival_proposals(client, operations)
+    confirm_risks({Risk.HALT: halts, Risk.RIVAL_PROPOSAL: rivals}, "Remove the cause")
 
 
 async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:

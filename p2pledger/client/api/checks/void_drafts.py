@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from p2pledger.client.api.checks.open_actions import fetch_open_actions
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
@@ -44,7 +44,11 @@ async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
     if reorganised_ms and await _fetch_block_time_ms(client, made_height) < reorganised_ms:
         [receipt] = (await client.lookup([(body.valid_until, body.id)])).lines
         if receipt is None:  # Otherwise sending it again only reports its outcome.
-            confirm_risk(f"the draft may be older than {event}, and would count in the new units", "Make a new draft")
+            confirm_risk(
+                Risk.STALE_DRAFT,
+                f"the draft may be older than {event}, and would count in the new units",
+                "Make a new draft",
+            )
 
 
 async def _fetch_block_time_ms(client: Client, height: int) -> int:

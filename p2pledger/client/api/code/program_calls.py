@@ -52,6 +52,7 @@ from p2pledger.client.programs.compiler import (
 )
 from p2pledger.client.programs.interface import AbiEntry
 from p2pledger.client.programs.values import AbiCoder, Arguments, Event, amount_of, parse_allowances, signature_text
+from p2pledger.client.risks import Risk, confirm_risks
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.parameters import MAX_GAS
 from p2pledger.primitives.codec import encode
@@ -185,8 +186,8 @@ def prepare_deployment(
     operation = replace(operation, allowances=parse_allowances(allow, names))
     coder = coder.with_argument_assets(constructor, operation.bytecode[len(compiled.bytecode) :])
     files = tuple(PublishProgramFile(operation.by, operation.id, each) for each in (compiled.abi, compiled.source))
-    warning = "; ".join(_always_zero_warnings(scan))
-    return PreparedCall(operation, operation.id, operation.name, compiled.source, coder, constructor, files, warning)
+    confirm_risks({Risk.ZERO_VALUE: _always_zero_warnings(scan)}, "Take the value from an argument or a publisher")
+    return PreparedCall(operation, operation.id, operation.name, compiled.source, coder, constructor, files)
 
 
 def _always_zero_warnings(scan: Scan) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
@@ -98,7 +98,9 @@ def confirm_dropped_items(
     """
     _, removals = split_removals(type(amendment), fields, names)
     for risk in describe_dropped_items(amendment, present, names, now_ms, removals):
-        confirm_risk(risk, f"Give all items that the list keeps. To remove one, write it as '{WITHOUT}ITEM'")
+        confirm_risk(
+            Risk.DROPPED_ITEM, risk, f"Give all items that the list keeps. To remove one, write it as '{WITHOUT}ITEM'"
+        )
 
 
 def describe_dropped_items(

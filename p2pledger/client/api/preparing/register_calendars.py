@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk
 from p2pledger.client.api.preparing.amendments import fetch_all_terms
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -76,7 +76,7 @@ async def confirm_contract_calendar(client: Queries, contract: AgreeContract | S
             return
     if name := await _fetch_calendar(client, [asset]):
         risk = f"the terms name no calendar of the ledger, so {effect} at midnight UTC"
-        confirm_risk(risk, f'Name the register\'s calendar in the terms: "calendar": "{name}"')
+        confirm_risk(Risk.NO_CALENDAR, risk, f'Name the register\'s calendar in the terms: "calendar": "{name}"')
 
 
 def _read_terms(encoded: bytes) -> dict[object, object]:

@@ -75,13 +75,13 @@ def test_another_amount_is_no_silent_second_dividend(cluster):
     share, announce = security(ledger), ledger.market.announce_action
     first = announce(**dividend(share)).check().made
     assert refusal(announce, **dividend(share, amount=3)) == "risk_not_accepted"
-    with accept_risk():
+    with accept_risk("repeated-action"):
         announce(**dividend(share, amount=3)).check()
         assert refusal(announce, **dividend(share, amount=3)) == "identifier_used"
     announce(**dividend(share, record_day="2031-09-09", payment_day="2031-09-10")).check()
     assert announced(ledger, share) == [200, 200, 300]
     ledger.market.withdraw_action(action=first).check()
-    with accept_risk():
+    with accept_risk("repeated-action"):
         assert announce(**dividend(share)).check().made != first
     assert announced(ledger, share) == [200, 200, 300]
 
@@ -102,7 +102,7 @@ def test_a_corrected_record_date_is_no_silent_second_dividend(cluster):
     ledger.market.withdraw_action(action=first).check()
     announce(**moved("2031-06-11")).check()
     announce(**moved("2031-06-12"), salt=b"m" * 16).check()
-    with accept_risk():
+    with accept_risk("repeated-action"):
         announce(**moved("2031-06-13")).check()
     assert announced(ledger, share) == [200, 200, 200]
 
@@ -174,7 +174,7 @@ def test_a_split_covers_all_registers_and_a_merger_those_with_units(cluster):
     ledger.operation("announce_reorganisation", **merger, asset=share)
     ledger.market.issue(asset=mirror, target=HOLDER, amount=1).check()
     assert refusal(announce, **merger, asset=share) == "risk_not_accepted"
-    with accept_risk():
+    with accept_risk("other-register"):
         announce(**merger, asset=share).check()
     announce(**merger, asset=mirror).check()
 
@@ -186,7 +186,7 @@ def test_all_registers_get_the_same_ratio(cluster):
     wrong = split(mirror) | {"outturns": f"{mirror},3,1"}
     with pytest.raises(InvalidInput, match="another amount or ratio"):
         ledger.all_of([("announce_reorganisation", each) for each in (split(share), wrong)])
-    with accept_risk():
+    with accept_risk("other-register"):
         announce(**split(share)).check()
     assert refusal(announce, **wrong) == "risk_not_accepted"
     announce(**split(mirror) | {"outturns": f"{mirror},4,2"}).check()
@@ -200,7 +200,7 @@ def test_all_registers_with_units_get_the_same_coupon(cluster):
     ledger.market.issue(asset=mirror, target=HOLDER, amount=1).check()
     with pytest.raises(InvalidInput, match=f"no interest on 2031-06-10 is announced for {mirror}"):
         announce(**dividend(bond, kind="interest"))
-    with accept_risk():
+    with accept_risk("other-register"):
         announce(**dividend(bond, kind="interest")).check()
     with pytest.raises(InvalidInput, match="another amount or ratio"):
         announce(**dividend(mirror, kind="interest", per=100))
@@ -219,7 +219,7 @@ def test_all_registers_service_a_bond_alike(cluster):
     fields = {"by": ISSUER, "terms": Terms.read(terms).encode()}
     with pytest.raises(InvalidInput, match=f"{mirror} is not serviced"):
         service(**fields, asset=bond, per=1)
-    with accept_risk():
+    with accept_risk("other-register"):
         service(**fields, asset=bond, per=1).check()
     with pytest.raises(InvalidInput, match=f"{bond} is serviced on other terms"):
         service(**fields, asset=mirror, per=100)
@@ -251,7 +251,7 @@ def test_a_price_in_percent_is_refused(cluster, face_value, right, defaulted):
     assert refusal(market.correct_value, **value, value="99.5", reason="typo") == "risk_not_accepted"
     market.correct_value(**value, value=defaulted, reason="default").check()
     assert refusal(ledger.publish_price, "CSDC", bond, "99.5", day="today UTC") == "risk_not_accepted"
-    with accept_risk():
+    with accept_risk("percent-price"):
         ledger.publish_price("CSDC", bond, "99.5", day="today UTC").check()
     terms = {"security": bond, "quantity": 2, "money": CASH, "expires_ms": "1h"}
     request = market.request_quotes(by="broker-2", side="buy", **terms).check().made
@@ -297,6 +297,6 @@ def test_an_action_is_withdrawn_in_all_registers(cluster, name, terms, monkeypat
     first, last = announce()
     with pytest.raises(InvalidInput, match=f"would stay announced for {assets[1]}"):
         withdraw(action=first)
-    with accept_risk():
+    with accept_risk("other-register"):
         withdraw(action=first).check()
     withdraw(action=last).check()

@@ -61,5 +61,5 @@ def test_a_draft_from_before_a_split_is_not_sent():
                 call(early)
         assert ledger.submit(settled).height == first.height
         ledger.submit(signed(), separate=True).check()
-        with accept_risk():
+        with accept_risk("stale-draft"):
             ledger.submit(early, separate=True).check()

@@ -13,6 +13,7 @@ from p2pledger.client.programs.compiler import (
     compile_file,
     compile_source,
 )
+from p2pledger.client.risks import accept_risk
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.programs.host import SYSTEM_FUNCTIONS
@@ -246,5 +247,8 @@ def test_the_tables_and_immutables_of_vyper_are_data(world, pragma):
     line = "assert sha256(DATA[n]) != block.prevrandao\n    send(who, self.balance)"
     program = compiled(line, pragma)
     world.do(with_data(world, program), "broker")
-    prepared = prepare_deployment(Names({"broker": BROKER}, {}), 0, "broker", program, [[bytes(32)] * 2], ())
-    assert prepared.warning == "the program reads PREVRANDAO, which is always zero here"
+    deployment = Names({"broker": BROKER}, {}), 0, "broker", program, [[bytes(32)] * 2], ()
+    with pytest.raises(InvalidInput, match="the program reads PREVRANDAO, which is always zero here"):
+        prepare_deployment(*deployment)
+    with accept_risk("zero-value"):
+        assert prepare_deployment(*deployment).operation.by == BROKER

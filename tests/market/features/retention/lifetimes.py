@@ -13,7 +13,8 @@ STANDING = {
     "orders": "BucketSum Summed MarketStop",
     "parties": "Party Owner PartyAccount SubAccount SubAccountByCustomer SubAccountByOmnibus "
     "Lookalike Beneficiary Permission Claim Trusted",
-    "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow LastReplacementRow",
+    "governance": "ArticleRow MemberRow ReaderRow SuccessorRow VotingRuleRow OperatorRow BylawRow LastReplacementRow "
+    "SettingRow",
     "recovery": "GuardiansRow RecoveryRow RecoveredRow",
     "instruments": "InstrumentRow FaceValueRow Accreditation Venue HolderRules HolderSum",
     "restrictions": "RestrictionRow RestrictedShare",

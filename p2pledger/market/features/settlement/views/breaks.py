@@ -207,10 +207,12 @@ def rivals(read: Reading, fields: Fields) -> Rivals:
             own = waiting[side.by + side.counterparty] = {}
             for at, (other, stated) in enumerate(islice(waiting_counterparts(books, side), MAX_COMPARED + 1)):
                 group, figures = rival_group(stated), FIGURES(stated)
-                own |= dict.fromkeys((group, figures, (group, figures)) if at < MAX_COMPARED else ("more",), other)
+                keys = group, figures, (group, figures), (group, stated.reference, stated.trade_day)
+                own |= dict.fromkeys(keys if at < MAX_COMPARED else ("more",), other)
         group, figures = rival_group(side, reverse=True), FIGURES(side)
-        if (group, figures) in own and read.block.has(Gate.TRADES_SETTLE_ONCE):  # The ledger pairs them, or refuses.
-            continue
+        is_named = side.reference and (group, side.reference, side.trade_day) in own
+        if (is_named or (group, figures) in own) and read.block.has(Gate.TRADES_SETTLE_ONCE):
+            continue  # The ledger pairs them, replaces the rival, or refuses.
         rival = (
             own.get(group) or (row.own_reference and own.get(figures)) or next(iter(affirmed_rivals(books, side)), b"")
         )
