@@ -12,6 +12,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, ApplicationOption, CallersO
 from p2pledger.cli.output import command, counted, echo, emit, listing
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
+from p2pledger.client.risks import Risk
 
 if TYPE_CHECKING:
     from p2pledger.client.access.access_settings import AccessSetting
@@ -42,7 +43,7 @@ def draft(
         typer.Option("--sign", metavar="DIRECTORY", help="Also sign it with this founder's keys, as 'sign' does."),
     ] = None,
     as_json: JsonOption = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
     access: Annotated[
         str,
         typer.Option(
@@ -88,7 +89,7 @@ def draft(
     founding = FoundingFile.make(head, founding_defaults(profile, engine, NEWEST_RULES, entry) | chosen, members, entry)
     if code is not None:
         try_setup(founding.genesis, code)
-    confirm(_risks(founding), is_accepted=accept_risk)
+    confirm(_risks(founding), accept_risk)
     signature = _signature(founding, signer) if signer else None
     write_new(file, founding.annotated_text.encode())
     if signature:
@@ -104,7 +105,7 @@ def show(file: FoundingArgument, as_json: JsonOption = False) -> None:
     from p2pledger.client.access.founding import FoundingFile
 
     founding = FoundingFile.load(file)
-    confirm(_risks(founding), is_accepted=True)
+    confirm(_risks(founding), None, is_harmless=True)
     _show(founding, file, as_json)
 
 
@@ -115,7 +116,7 @@ def sign(
     out: Annotated[Path | None, typer.Option("--out", help="The file to write; by default NAME.signature.")] = None,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Sign a founding file with this institution's keys. Nothing is sent.
 
@@ -125,7 +126,7 @@ def sign(
     from p2pledger.client.access.founding import FoundingFile
 
     founding = FoundingFile.load_for_signing(file)
-    confirm(_risks(founding), is_accepted=accept_risk)
+    confirm(_risks(founding), accept_risk)
     default, signature = _signature(founding, directory)
     write_new(out := out or default, signature)
     _show(founding, out, as_json)
@@ -186,15 +187,15 @@ def _signature(founding: FoundingFile, directory: Path) -> tuple[Path, bytes]:
     return Path(f"{institution.card.name}.signature"), signature.encode()
 
 
-def _risks(founding: FoundingFile) -> list[str]:
+def _risks(founding: FoundingFile) -> dict[Risk, list[str]]:
     from p2pledger.primitives.chain.versions import NEWEST_RULES
 
-    risks = founding.risk_warnings(time.time_ns() // 1_000_000)
+    risks = {Risk.HALT: founding.risk_warnings(time.time_ns() // 1_000_000)}
     if founding.rules < NEWEST_RULES:
-        risks.append(
+        risks[Risk.OLD_RULES] = [
             f"rules version {founding.rules} has faults that version {NEWEST_RULES} corrects "
             "(see 'p2pledger docs upgrading')"
-        )
+        ]
     return risks
 
 

@@ -11,10 +11,11 @@ import typer
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, Only
 from p2pledger.cli.output import command, counted, echo, emit, list_command, listing, print_list
-from p2pledger.cli.shared.risks import AcceptRiskOption, confirm
+from p2pledger.cli.shared.risks import AcceptedRisks, AcceptRiskOption, confirm
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import CurrentQuery, plain_of, time_text, who_text
 from p2pledger.cli.unfinished import current_command
+from p2pledger.client.risks import Risk
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -209,7 +210,7 @@ def install(
     application: _Code,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
-    accept_risk: AcceptRiskOption = False,
+    accept_risk: AcceptRiskOption = None,
 ) -> None:
     """Copy a version to the directory's nodes, which may be running. It takes effect only after a vote.
 
@@ -243,7 +244,7 @@ def install(
 
 
 @command
-def upgrade(application: _Code, by: _By, sending: PlainSending, accept_risk: AcceptRiskOption = False) -> None:
+def upgrade(application: _Code, by: _By, sending: PlainSending, accept_risk: AcceptRiskOption = None) -> None:
     """Rehearse a version, install it on the directory's nodes, and propose it. The members then vote.
 
     A vote for it is refused until a quorum of the validators has installed it.
@@ -298,13 +299,13 @@ def python(
         echo(f"next: each member runs: {_VOTE_COMMAND.format(number)}")
 
 
-def _rehearse(directory: Path, code: ApplicationCode, *, accept_risk: bool, is_proposed: bool = False) -> None:
+def _rehearse(directory: Path, code: ApplicationCode, *, accept_risk: AcceptedRisks, is_proposed: bool = False) -> None:
     from p2pledger.oversight.verification.rehearsal import rehearse_upgrade
 
     if rehearsal := rehearse_upgrade(directory, code, is_proposed=is_proposed):
         where = f"on the state after height {rehearsal.height:,}"
         if rehearsal.fault:
-            confirm([f"the upgrade would fail {where}: {rehearsal.fault}"], is_accepted=accept_risk)
+            confirm({Risk.FAILING_UPGRADE: [f"the upgrade would fail {where}: {rehearsal.fault}"]}, accept_risk)
         else:
             echo(f"rehearsed {where}: the upgrade takes {counted(rehearsal.rounds, 'block')}")
 
