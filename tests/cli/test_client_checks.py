@@ -39,7 +39,7 @@ def test_rights_that_make_fractions_need_a_rounding(cluster):
     dates = {"record_day": "2026-03-10", "payment_day": "2026-03-11"}
     with pytest.raises(InvalidInput, match="makes fractions"):
         market.announce_action(**terms, **dates)
-    with accept_risk("repeated-action"):
+    with accept_risk("other-register"):
         market.announce_action(**terms, **dates, rounding="down").check()
         market.announce_action(by="CCDC", salt=bytes(16), payment_day="2026-03-12").check()
 

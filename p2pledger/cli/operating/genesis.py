@@ -192,10 +192,8 @@ def _risks(founding: FoundingFile) -> dict[Risk, list[str]]:
 
     risks = {Risk.HALT: founding.risk_warnings(time.time_ns() // 1_000_000)}
     if founding.rules < NEWEST_RULES:
-        risks[Risk.OLD_RULES] = [
-            f"rules version {founding.rules} has faults that version {NEWEST_RULES} corrects "
-            "(see 'p2pledger docs upgrading')"
-        ]
+        faults = f"rules version {founding.rules} has faults that version {NEWEST_RULES} corrects"
+        risks[Risk.OLD_RULES] = [f"{faults} (see 'p2pledger docs upgrading')"]
     return risks
 
 

@@ -215,7 +215,12 @@ def operation_command(operation: str) -> Any:
     ):
         if applies:
             parameters.append(
-                inspect.Parameter(extra, inspect.Parameter.KEYWORD_ONLY, default=False, annotation=switch)
+                inspect.Parameter(
+                    extra,
+                    inspect.Parameter.KEYWORD_ONLY,
+                    default=None if extra == "accept_risk" else False,
+                    annotation=switch,
+                )
             )
     for extra, explained in EXTRA_FIELDS.get(operation, {}).items():
         metavar = SWITCH if extra == "otc" else "TEXT"
@@ -355,7 +360,7 @@ def send_operation(
         SideDefaults,
         names_booking,
         parse_with_defaults,
-        require_no_rival_side,
+        warn_of_rivals,
     )
     from p2pledger.client.api.preparing.zones import with_offsets
     from p2pledger.client.api.sending.idempotency import content_digest, request_digest
@@ -400,7 +405,7 @@ def send_operation(
             operations += await for_other_registers(client, first, texts, parse_other)
         operations = await with_confirmed_terms(client, operations, [texts] * len(operations))
         operations = await with_expected_terms(client, operations, is_draft=for_approval or draft is not None)
-        await require_no_rival_side(client, operations, warn)
+        await warn_of_rivals(client, operations, warn)
         return operations, names
 
     async def build(client: Client) -> list[list[Operation]]:

@@ -234,6 +234,7 @@ class Gate(Enum):
 
     CLOSURES_KEEP_RANK = 10, "A failing trade keeps its rank in the queue if its retry falls on a closed day."
     FORMER_KEYS = 10, "The ledger remembers the latest keys that a party's accounts have removed."
+    RIVAL_PROPOSALS = 10, "A proposal fails if another has set the same parameter, operator or epoch meanwhile."
 
     PAGED_MIGRATIONS = 10, "An application's migration can continue over blocks, and its failure fails its proposal."
     NUMBERED_WAKE_UPS = 10, "An application's wake-ups have their own queue. Each runs, in order, or is cancelled."

@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 from p2pledger.client.api.checks.booking_warnings import require_no_unattributed
 from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.checks.order_disclosure import confirm_disclosure
-from p2pledger.client.api.checks.upgrade_risks import confirm_risk, confirm_upgrades
+from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.program_files import names_with_descriptions
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
@@ -38,6 +38,7 @@ from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.client.api.sending.idempotency import request_digest
 from p2pledger.client.api.sending.key_routes import request_salt_prefix, require_not_sent
 from p2pledger.client.api.sending.outbox import digest_of
+from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import read_with_retry
@@ -387,7 +388,7 @@ class ApprovalQueue:
             except InvalidInput as error:
                 if error.code != "already_booked":
                     raise
-                confirm_risk(f"step {number} may repeat a deal: {error.why}", "Reject that step")
+                confirm_risk(Risk.REPEATED_DEAL, f"step {number} may repeat a deal: {error.why}", "Reject that step")
 
     async def _execute(
         self, line: ApprovalLine, steps: Sequence[ApprovalStepLine]

@@ -34,7 +34,7 @@ from p2pledger.client.api.preparing.expected_terms import with_expected_terms
 from p2pledger.client.api.preparing.own_sides import (
     PLAIN_TRADE,
     SideDefaults,
-    require_no_rival_side,
+    warn_of_rivals,
     with_leg_count,
 )
 from p2pledger.client.api.preparing.prefixes import is_full_id
@@ -202,9 +202,7 @@ class FastPath:
                 await self._find_keys(built, lookups)
                 if reads_fee and built:
                     await self._client.least_fee()
-                await require_no_rival_side(
-                    self._client, [operation for call in built for operation in call.operations]
-                )
+                await warn_of_rivals(self._client, [operation for call in built for operation in call.operations])
             is_sound = not marks
         except ConnectionLost:
             raise
