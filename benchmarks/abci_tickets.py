@@ -1,9 +1,10 @@
 """The box office of ``examples/tickets.py`` as an ABCI application, for ``peer_abci.py``.
 
-    python benchmarks/abci_tickets.py SOCKET
+    python benchmarks/abci_tickets.py FILE:CLASS SOCKET
 
-It runs the same class. It verifies each Ed25519 signature once, refuses replays, and undoes a rejected call. Its state
-is a dict, and its hash covers the writes. So it stores and proves nothing, which favours it.
+It runs the same class, or that of ``typed_tickets.py``. It verifies each Ed25519 signature once, refuses replays, and
+undoes a rejected call. Its state is a dict, and its hash covers the writes. So it stores and proves nothing, which
+favours it.
 
 A transaction is its number in 12 bytes, a signature, and the signed MessagePack ``[key, method, arguments, units]``.
 """
@@ -27,6 +28,7 @@ from p2pledger.application import Account, Reject
 from p2pledger.engine.directory.applications import read_application
 
 TICKETS: Final = f"{Path(__file__).parents[1] / 'examples/tickets.py'}:Tickets"
+TYPED_TICKETS: Final = f"{Path(__file__).with_name('typed_tickets.py')}:Tickets"
 HEAD_BYTES: Final = 12
 _FUNDS: Final = 2**50
 _TILL: Final = bytes(32)
@@ -101,7 +103,8 @@ class Call:
     def pay(self, target: bytes, asset: str, units: int) -> None:
         self.move(_TILL, target, units)
 
-    def emit(self, name: str, /, **values: object) -> None:
+    def emit(self, event: object, /, **values: object) -> None:
+        name, values = (event, values) if isinstance(event, str) else (type(event).__name__, vars(event))
         pairs = (field(2, field(1, key.encode()) + field(2, str(value).encode())) for key, value in values.items())
         self.events += field(7, field(1, name.encode()) + b"".join(pairs))
 
@@ -110,8 +113,8 @@ class Call:
 
 
 class BoxOffice:
-    def __init__(self) -> None:
-        self._methods, self._hash = read_application(TICKETS).instance, sha256()
+    def __init__(self, application: str) -> None:
+        self._code, self._hash = read_application(application), sha256()
         self._rows: dict[Any, Any] = {}
         self._wake_ups: list[tuple[int, str, bytes]] = []
         self._verified: set[bytes] = set()
@@ -154,7 +157,7 @@ class BoxOffice:
 
     def _run(self, call: Call, method: str, arguments: bytes) -> bytes:
         try:
-            value = getattr(self._methods, method)(call, **msgpack.unpackb(arguments))
+            value = self._code.methods[method].function(self._code.instance, call, **msgpack.unpackb(arguments))
             if call.unaccepted:
                 raise Reject("overpaid")
         except Reject as refusal:
@@ -166,9 +169,9 @@ class BoxOffice:
         return field(2, msgpack.packb(value)) + call.events
 
 
-def serve(path: str) -> None:
+def serve(application: str, path: str) -> None:
     """Answer CometBFT's four connections in one thread. Each message has its length in front."""
-    office, selector, listener = BoxOffice(), selectors.DefaultSelector(), socket.socket(socket.AF_UNIX)
+    office, selector, listener = BoxOffice(application), selectors.DefaultSelector(), socket.socket(socket.AF_UNIX)
     listener.bind(path)
     listener.listen()
     selector.register(listener, selectors.EVENT_READ)
@@ -193,4 +196,4 @@ def serve(path: str) -> None:
 
 
 if __name__ == "__main__":
-    serve(sys.argv[1])
+    serve(*sys.argv[1:])

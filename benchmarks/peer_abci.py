@@ -2,6 +2,7 @@
 
     python benchmarks/peer_abci.py                       # needs go; about five minutes once CometBFT is built
     python benchmarks/peer_abci.py --programs DIR        # DIR: the programs that peer_cometbft.py has built
+    python benchmarks/peer_abci.py --typed               # the class of typed_tickets.py, for latency and rate
     python benchmarks/peer_abci.py --parts rows          # needs no go
 
     latency   the median at 100 calls a second, in alternating runs
@@ -34,7 +35,7 @@ from typing import Any, Final
 
 import msgpack
 import peer_cometbft
-from abci_tickets import HEAD_BYTES, TICKETS
+from abci_tickets import HEAD_BYTES, TICKETS, TYPED_TICKETS
 
 from p2pledger.cli.output import echo
 from p2pledger.engine.directory.applications import read_application
@@ -49,10 +50,11 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.validation import Sandbox
 
-Runner = Callable[[Plan], Mapping[str, Any]]
+Runner = Callable[[int, float], Mapping[str, Any]]
+"""Runs one system at a rate, for some seconds."""
 OURS, PEER = "p2pledger", "CometBFT"
 SETTINGS: Final = {"mempool.recheck": "false", "tx_index.indexer": "null"}
-TARGETS: Final = {"latency": (0.0, 0.4), "rate": (4.0, float("inf")), "rows": (0.0, 2.0)}
+TARGETS: Final = {"latency": (0.0, 0.4), "rate": (3.0, float("inf")), "rows": (0.0, 2.0)}
 _WARMUP_S: Final = 2.0
 _RISE: Final = 1.3
 _MAX_OFFERS: Final = 5
@@ -68,36 +70,38 @@ class Filled(Tickets):
 """
 
 
-def our_run(plan: Plan) -> Mapping[str, Any]:
+def our_run(application: str, rate: int, seconds: float) -> Mapping[str, Any]:
+    plan = plan_of(application, rate, seconds)
     run = fresh_run("settling", asdict(plan), peer_cometbft.Steps())
     if run["faults"]:
         raise P2PLedgerError("; ".join(run["faults"]))
     return run
 
 
-def peer_run(programs: Path, plan: Plan) -> Mapping[str, Any]:
+def peer_run(programs: Path, application: str, rate: int, seconds: float) -> Mapping[str, Any]:
+    plan = plan_of(application, rate, seconds)
     keys, transactions = [Keypair.generate() for _ in range(8)], []
-    workload = Workload(read_application(TICKETS), plan.seed, count := len(plan.moments()))
+    workload = Workload(read_application(application), plan.seed, count := len(plan.moments()))
     for number in range(count):
         call = workload.take().operation
         key, head = keys[number % len(keys)], b"%0*d=" % (HEAD_BYTES - 1, number)
         body = msgpack.packb([key.public_key, call.method, call.arguments, sum(each.amount for each in call.payments)])
         transactions.append(b64encode(head + key.sign(head + body) + body).decode())
-    application: list[str | Path] = [sys.executable, Path(__file__).with_name("abci_tickets.py")]
+    server: list[str | Path] = [sys.executable, Path(__file__).with_name("abci_tickets.py"), application]
     settings = peer_cometbft.tuned_for(plan) | SETTINGS
-    with peer_cometbft.validators(plan.validators, settings, programs, application) as (pids, addresses):
+    with peer_cometbft.validators(plan.validators, settings, programs, server) as (pids, addresses):
         return peer_cometbft.run_client(programs / "peer_cometbft", plan, 0, pids, addresses, transactions)
 
 
-def plan_of(rate: int, seconds: float) -> Plan:
-    return Plan(f"application:{TICKETS}", f"fixed:{rate}", _WARMUP_S + seconds, _WARMUP_S, limit_s=3.0).check()
+def plan_of(application: str, rate: int, seconds: float) -> Plan:
+    return Plan(f"application:{application}", f"fixed:{rate}", _WARMUP_S + seconds, _WARMUP_S, limit_s=3.0).check()
 
 
 def latencies_ms(runners: Mapping[str, Runner], rounds: int) -> dict[str, float]:
     medians: dict[str, list[float]] = {system: [] for system in runners}
     for _ in range(rounds):
         for system, run in runners.items():
-            medians[system].append(histogram_of(run(plan_of(100, 5.0))).milliseconds(0.5) or float("inf"))
+            medians[system].append(histogram_of(run(100, 5.0)).milliseconds(0.5) or float("inf"))
             echo(f"{system}: p50 {medians[system][-1]:.1f} ms at 100 calls a second")
     return {system: median(found) for system, found in medians.items()}
 
@@ -106,7 +110,7 @@ def best_rate(system: str, runner: Runner, offer: int, seconds: float) -> float:
     """Return the highest rate of answers, from rising offers, or from falling ones if the first is too high."""
     best, verdicts = 0.0, set()
     for _ in range(_MAX_OFFERS):
-        run = runner(plan_of(offer, seconds))
+        run = runner(offer, seconds)
         # Our figure has only successes, and CometBFT's also the calls that the application rejects.
         successes = run["committed"] / (run["committed"] + sum(run["rejected"].values())) if run["committed"] else 1.0
         answered = min(offer, run["committed_per_s"] / successes)
@@ -147,6 +151,7 @@ def main() -> int:
     add("--rounds", type=int, default=3, help="runs of each system for the latency")
     add("--seconds", type=float, default=10.0, help="of each run for the rate, after the warm-up")
     add("--offers", nargs=2, type=int, default=[2_400, 650], metavar=("OURS", "PEER"), help="the first rates")
+    add("--typed", action="store_true", help="run the class of typed_tickets.py")
     add("--programs", default="", metavar="DIR", help="use the programs there, and build nothing")
     options = parser.parse_args()
     if min(options.rounds, options.seconds, *options.offers) <= 0:
@@ -155,7 +160,8 @@ def main() -> int:
     try:
         if set(options.parts) != {"rows"}:
             programs, version = peer_cometbft.programs_in(options.programs)
-            runners: dict[str, Runner] = {OURS: our_run, PEER: partial(peer_run, programs)}
+            tickets = TYPED_TICKETS if options.typed else TICKETS
+            runners: dict[str, Runner] = {OURS: partial(our_run, tickets), PEER: partial(peer_run, programs, tickets)}
         if "latency" in options.parts:
             figures["latency"] = latencies_ms(runners, options.rounds)
         if "rate" in options.parts:

@@ -27,7 +27,7 @@ from p2pledger.primitives.applications.interface import InvalidArgument, Method,
 from p2pledger.primitives.applications.isolation import StackUnavailable
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.modules import MODULE_PREFIX
-from p2pledger.primitives.applications.parameters import BadArguments, check_arguments
+from p2pledger.primitives.applications.parameters import BadArguments, check_arguments, check_arguments_within
 from p2pledger.primitives.applications.usage import read_clock_ns
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.names import asset_text
@@ -72,6 +72,8 @@ def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> 
         raise Refused(Reason.BAD_CALL, f"there is no {kind} {name}")
     try:
         given = decode_value(arguments, is_basic=method.is_basic) if arguments else {}
+        if not method.has_basic_parameters:
+            return method, check_arguments_within(CALL_STEPS, method.line.parameters, given)
         dialect = Dialect.BASIC if method.is_basic else Dialect.FULL
         return method, check_arguments(method.line.parameters, given, dialect=dialect)
     except ValueError as error:

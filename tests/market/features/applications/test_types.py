@@ -1,9 +1,11 @@
 """Parameters, results, events and rows with types of the application's own."""
 
+import re
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from importlib.metadata import version
+from pathlib import Path
 from uuid import UUID
 
 import msgpack
@@ -356,6 +358,23 @@ def test_rules_version_9_keeps_its_values_and_keys(start, tmp_path):
     sandbox.call("take", by="alice", number=1)
     with pytest.raises(BadConfiguration, match="need rules version 10"):
         start(second, rules=9)
+
+
+def test_the_check_of_arguments_is_bounded(start):
+    sandbox = start("class App(Application):\n  @transaction\n  def take(self, ctx, items: list[Any]): ...")
+    sandbox.call("take", by="alice", items=[0] * 10_000)
+    refusal = send_bytes(sandbox, "take", encode_value({"items": [0] * 30_000}))
+    assert refusal == (Reason.BAD_CALL, "the arguments have too many items")
+
+
+def test_the_example_of_the_reference_runs(tmp_path):
+    page = (Path(__file__).parents[4] / "docs/reference/applications.md").read_text()
+    (tmp_path / "credits.py").write_text(re.search(r"credits.py -->\n```python\n(.*?)```", page, re.DOTALL)[1])
+    sandbox = Sandbox(["alice"], application=f"{tmp_path}/credits.py:Credits")
+    sandbox.call("issue", by="alice", serial="B-1", batch={"tonnes": 100, "vintage": "2026-01-01"})
+    rest = sandbox.call("retire", by="alice", serial="B-1", tonnes="2.5").value
+    assert rest == {"tonnes": Decimal("97.5"), "vintage": date(2026, 1, 1), "standard": "forest"}
+    assert sandbox.query("batches", owner="alice").value == {"B-1": rest}
 
 
 def test_a_decorated_method_takes_a_model_with_a_time_in_both_processes(tmp_path):
