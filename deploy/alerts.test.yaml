@@ -66,6 +66,7 @@ tests:
       - {series: 'p2pledger_repaired_total{instance="p"}', values: 0x10 1x10}
       - {series: 'p2pledger_repaired_total{instance="q"}', values: 1x20}
       - {series: 'process_start_time_seconds{instance="q"}', values: 0x20}
+      - {series: 'p2pledger_application_wake_up_delay_seconds{instance="r"}', values: 0+60x20}
     promql_expr_test:
       - expr: &firing count by (alertname, instance, validator) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -87,6 +88,7 @@ tests:
           - {labels: '{alertname="P2PLedgerSignerAway",instance="o"}', value: 1}
           - {labels: '{alertname="P2PLedgerDamageRepaired",instance="p"}', value: 1}
           - {labels: '{alertname="P2PLedgerDamageRepaired",instance="q"}', value: 1}
+          - {labels: '{alertname="P2PLedgerWakeUpsLate",instance="r"}', value: 1}
 
   - name: faulty validators are named
     interval: 1m

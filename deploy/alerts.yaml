@@ -67,6 +67,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} met a fault in a rule, or has a parked task"
+      - alert: P2PLedgerWakeUpsLate
+        expr: p2pledger_application_wake_up_delay_seconds > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a backlog of its application's wake-ups"
       - alert: P2PLedgerErrorsLogged
         expr: increase(p2pledger_log_lines_total{level="error"}[15m]) > 0
         labels: {severity: warning}

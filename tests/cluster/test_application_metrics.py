@@ -10,19 +10,44 @@ from prometheus_client.parser import text_string_to_metric_families
 from p2pledger import Refused, sync
 from p2pledger.primitives.applications.usage import MAX_METHODS, OTHER_METHODS, Usage
 from tests.market.features.applications.probe import Probe
+from tests.polling import wait_until
 
 PREFIX = "p2pledger_application_"
+
+
+def serve_metrics(cluster):
+    """Restart the cluster's node with metrics, and return their address."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    cluster.kill("node-1")
+    config = cluster.directory / "nodes/node-1/config.json"
+    config.write_text(json.dumps(json.loads(config.read_text()) | {"metrics": address}))
+    cluster.restart("node-1")
+    return address
+
+
+@pytest.mark.slow
+def test_a_node_reports_the_delay_of_a_backlog_of_wake_ups(tmp_path):
+    def read_delay_s():
+        with urlopen(f"http://{address}/metrics", timeout=30) as response:
+            families = {each.name: each for each in text_string_to_metric_families(response.read().decode())}
+        return families[f"{PREFIX}wake_up_delay_seconds"].samples[0].value
+
+    overrides = {"due_per_block": 1, "block_interval_ms": 100}
+    with sync.Cluster(1, application=Probe, directory=tmp_path, overrides=overrides) as cluster:
+        address = serve_metrics(cluster)
+        cluster.ledger("alice").call("plan", by="alice", first=0, count=30)
+        assert read_delay_s() == 0
+        cluster.advance("3h")
+        wait_until(read_delay_s, interval_s=0.02)
+        cluster.fast_forward("1s")
+        assert (read_delay_s(), cluster.ledger("alice").application_wake_ups()) == (0, [])
 
 
 @pytest.mark.slow
 def test_a_node_counts_calls_rejections_and_time_by_method(tmp_path):
     with sync.Cluster(1, application=Probe, directory=tmp_path) as cluster:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            address = f"127.0.0.1:{free.getsockname()[1]}"
-        cluster.kill("node-1")
-        config = tmp_path / "nodes/node-1/config.json"
-        config.write_text(json.dumps(json.loads(config.read_text()) | {"metrics": address}))
-        cluster.restart("node-1")
+        address = serve_metrics(cluster)
         ledger = cluster.ledger("alice")
         for once in {}, {"once": "secret-key"}:  # A call with a key is not refused by its trial.
             with pytest.raises(Refused):

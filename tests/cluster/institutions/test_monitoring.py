@@ -93,6 +93,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
     # A node that has started cannot show the state "starting". test_services.py covers the other services.
     of_nodes = RULES.partition("- name: p2pledger-services")[0].replace(',state="starting"', "")
     of_nodes = of_nodes.replace("p2pledger_signer_available", "")  # Only with an external signer.
+    of_nodes = of_nodes.replace("p2pledger_application_wake_up_delay_seconds", "")  # Only with an application.
     for name, selector in re.findall(r"(p2pledger_\w+)(?:\{(.*?)\})?", of_nodes):
         labels = [
             (label, one) for label, values in re.findall(r'(\w+)=~?"(.*?)"', selector) for one in values.split("|")

@@ -171,6 +171,7 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     empty = {target["expr"] for panel in panels for target in panel.get("targets", ())}
     assert len(empty) >= 40
     absent = {"p2pledger_validator_unheard", "p2pledger_signer_available"}  # All are heard, and keys are in files.
+    absent.add("p2pledger_application_wake_up_delay_seconds")  # The network has no application.
     empty |= set(re.findall(r"p2pledger_\w+", RULES)) - absent
     counted = ["transactions_total", "export_rows_total", "export_complete_height", "relayed_total", "keeper_pools"]
     counted += ["fix_received_total", "fix_sent_total"]

@@ -57,6 +57,7 @@ class Sample:
     states: StateStore | None = None
     batch_file_bytes: int = 0
     application: Usage | None = None
+    next_wake_up_ms: int | None = None
 
 
 def add_sample(metrics: Metrics, sample: Sample) -> None:
@@ -131,6 +132,8 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     add("commits_total", "Groups of records synced to the disk.", stats.commits)
     if sample.application is not None:
         _add_application(metrics, sample.application)
+        delay_s = max(0, sample.header.time_ms - (sample.next_wake_up_ms or sample.header.time_ms)) / 1_000
+        add("application_wake_up_delay_seconds", "How overdue the first wake-up is, in the newest block.", delay_s)
     sizes = {_table_labels(size, sample.row_names): size for size in sample.tables}
     add("state_rows", "Rows of the state.", {labels: size.rows for labels, size in sizes.items()})
     add(

@@ -186,6 +186,7 @@ class OperatorServices:
             states=self._states,
             batch_file_bytes=self._store.batch_file_bytes,
             application=node.application_usage if node.genesis.application else None,
+            next_wake_up_ms=node.application.next_wake_up_ms(node.final_version),
         )
         add_sample(metrics, sample)
         for histogram in self._latencies.histograms:
