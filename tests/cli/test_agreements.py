@@ -84,16 +84,16 @@ def test_what_depends_on_a_rate_is_named(p2pledger: Command, place: Place, tmp_p
     assert "205.00" in p2pledger("contract", "portfolio", "broker-7", "--assume", "SHIBOR=0.025", *place).data
 
 
-def test_flows_take_a_calendar_of_the_ledger(p2pledger: Command, place: Place, tmp_path: Path) -> None:
+def test_flows_take_a_calendar_of_the_ledger(p2pledger: Command, young_place: Place, tmp_path: Path) -> None:
     hours = ("--opening-time", "08:00", "--cut-off-time", "16:00", "--settlement-time", "12:00")
     days = ("--name", "COUPONS", "--zone", "UTC", "--weekend", "", "--holidays", after(182), "--late", "refuse")
-    made = p2pledger("market", "calendar", "set", "--by", "CCDC", *days, *hours, *place)
+    made = p2pledger("market", "calendar", "set", "--by", "CCDC", *days, *hours, *young_place)
     assert made.code == 0, made.talk
     shifted = {"calendar": "COUPONS", "businessDayConvention": "CSF", "cycleAnchorDateOfInterestPayment": after(182)}
     file = saved(tmp_path / "loan.json", **shifted)
-    assert f"{after(183)}  interest" in p2pledger("contract", "flows", file, *place).data
-    assert p2pledger("contract", "lint", file, *place).code == 0
-    unknown = p2pledger("contract", "lint", saved(tmp_path / "other.json", calendar="COUPON"), *place)
+    assert f"{after(183)}  interest" in p2pledger("contract", "flows", file, *young_place).data
+    assert p2pledger("contract", "lint", file, *young_place).code == 0
+    unknown = p2pledger("contract", "lint", saved(tmp_path / "other.json", calendar="COUPON"), *young_place)
     assert (unknown.code, "calendar 'COUPON' is not on the ledger" in unknown.data) == (1, True)
     alone = p2pledger("contract", "flows", file, "--directory", tmp_path / "none")
     assert (alone.code, "the calendar 'COUPONS' is not known" in alone.talk) == (2, True)

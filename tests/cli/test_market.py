@@ -87,13 +87,13 @@ def test_fields_are_judged_before_anything_is_sent(p2pledger: Command, place: tu
 
 @pytest.mark.slow
 def test_a_calendar_knows_its_zone_and_a_refused_day_names_the_next_one(
-    p2pledger: Command, place: tuple[str, str]
+    p2pledger: Command, young_place: tuple[str, str]
 ) -> None:
     hours = ("--opening-time", "08:00", "--cut-off-time", "18:00", "--settlement-time", "16:00")
     made = p2pledger(
         "market", "calendar", "set", "--by", "CCDC", "--name", "XETRA", "--zone", "Europe/Berlin",
         "--weekend", "sat,sun",
-        "--half-days", "2098-12-24 12:30, 2098-12-31 12:30", "--late", "refuse", *hours, *place,
+        "--half-days", "2098-12-24 12:30, 2098-12-31 12:30", "--late", "refuse", *hours, *young_place,
     )  # fmt: skip
     assert made.code == 0, made.talk
     assert "Europe/Berlin is +0" in made.talk
@@ -102,7 +102,7 @@ def test_a_calendar_knows_its_zone_and_a_refused_day_names_the_next_one(
         "instruction", "enter", "--by", "broker-1", "--origin", "party", "--trade-date", "2026-01-05",
         "--settlement-date",
         "2099-01-03", "--calendar", "XETRA", "--tolerance", 0, "--leg-count", 1,
-        "--legs", f"broker-1,broker-2,{BOND},1", "--json", *place,
+        "--legs", f"broker-1,broker-2,{BOND},1", "--json", *young_place,
     )  # fmt: skip
     assert refused.code == 1
     assert refused.values["rule"] == "calendar XETRA: next open day Monday 2099-01-05"
@@ -119,7 +119,7 @@ def test_a_calendar_knows_its_zone_and_a_refused_day_names_the_next_one(
         "--late",
         "refuse",
         *hours,
-        *place,
+        *young_place,
     )
     assert (nowhere.code, "Did you mean Europe/Berlin?" in nowhere.talk) == (2, True)
 

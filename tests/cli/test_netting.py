@@ -7,13 +7,13 @@ from tests.cli.market import rows_of
 
 
 @pytest.mark.slow
-def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str]) -> None:
+def test_a_market_is_set_up_and_read(p2pledger: Command, young_place: tuple[str, str]) -> None:
     def run(line: str, code: int = 0, *more: str) -> dict[str, object]:
-        done = p2pledger(*line.split(), *more, *place)
+        done = p2pledger(*line.split(), *more, *young_place)
         assert done.code == code, done.talk
         return done.values if "--json" in line else {"talk": done.talk}
 
-    assert "has no netting terms" in p2pledger("netting", "show", "XCLI", *place).talk
+    assert "has no netting terms" in p2pledger("netting", "show", "XCLI", *young_place).talk
     hours = "--opening-time 00:00 --cut-off-time 24:00 --settlement-time 16:00"
     run(f"market calendar set --by CSDC --name XCLI --zone UTC {hours} --late move", 0, "--weekend", "")
     run("netting set --by CSDC --market XCLI --mode cash --times 10:00 --money CNY@ICBC")
@@ -26,7 +26,7 @@ def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str])
     run("netting close-cycle --market XCLI --cycle 1")
     assert "cycle 1 of XCLI" in str(run("netting close-cycle --market XCLI --cycle 1", 1))
     assert "is closed" in str(run("netting nets XCLI --cycle 1 --party broker-3"))
-    assert [row["phase"] for row in rows_of(p2pledger, "netting", "show", "XCLI", "--cycles", *place)] == [
+    assert [row["phase"] for row in rows_of(p2pledger, "netting", "show", "XCLI", "--cycles", *young_place)] == [
         "open",
         "closed",
     ]

@@ -130,7 +130,7 @@ def deal(ledger: Ledger) -> str:
         by="broker-1", origin="party", counterparty="broker-2", reference="T-1", trade_day=str(today),
         settle_day=str(today + timedelta(days=2)), calendar="", tolerance=0, leg_count=2, legs=legs,
     ).check()  # fmt: skip
-    terms = Terms.read(loan()).encode()
+    terms = Terms.read({**loan(), "calendar": "XNET"}).encode()
     market.agree_contract(by="broker-1", other="broker-2", terms=terms.hex(), publishers="", greatest_age=5).check()
     account = ledger.names().accounts["broker-1"]
     [line] = ledger.portal.call(ledger.inner.client.contracts, account).statement.lines

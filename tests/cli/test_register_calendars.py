@@ -22,7 +22,7 @@ LOAN |= {"nominalInterestRate": "0.03", "dayCountConvention": "A365", "cycleOfIn
 
 @pytest.fixture
 def cluster():
-    with sync.Cluster(1, seed=7, processes=False, index=False, start="2031-03-04") as running:
+    with sync.Cluster(3, seed=7, processes=False, index=False, start="2031-03-04") as running:
         market = running.ledger().market
         market.define(asset=SHARE, kind="security", decimals=0, issuer="broker-8", name="Share").check()
         market.issue(asset=SHARE, target="broker-1", amount=100).check()
@@ -160,3 +160,15 @@ def test_the_default_calendar_hides_no_earlier_entry(cluster, calendar):
     ledger.do("instruct", **terms, calendar=calendar, salt="7" * 32).check()
     with pytest.raises(InvalidInput, match="was entered before"):
         ledger.do("instruct", **terms)
+
+
+def test_committed_units_last_until_local_midnight(cluster):
+    ledger = cluster.ledger()
+    cluster.fast_forward("23h")  # It is 10:00 on 5 March in the market, an hour before midnight UTC.
+    venue = "VENUE-A"
+    ledger.market.set_venue(by="CSDC", asset=SHARE, venue=venue, on=True).check()
+    ledger.market.commit_units(account="broker-1", venue=venue, asset=SHARE, amount=60).check()
+    cluster.fast_forward("2h")
+    assert not ledger.transfer("broker-1", "broker-2", SHARE, 100).ok
+    cluster.fast_forward("13h")
+    assert ledger.transfer("broker-1", "broker-2", SHARE, 100).ok

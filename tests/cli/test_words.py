@@ -69,28 +69,30 @@ def test_each_code_is_explained(p2pledger: Command) -> None:
 
 
 @pytest.mark.slow
-def test_who_lacks_what_is_said_by_refusals_and_tasks(p2pledger: Command, place: Place) -> None:
-    price = money_of(p2pledger, place, "broker-8") + 2_000_000
-    trade = instruct(p2pledger, place, "broker-7", "broker-8", "W-2", str(price), *where_it_is_noon(p2pledger, place))
-    digest = p2pledger("instruction", "show", "W-2", "--json", *place).values["digest"]
+def test_who_lacks_what_is_said_by_refusals_and_tasks(p2pledger: Command, young_place: Place) -> None:
+    price = money_of(p2pledger, young_place, "broker-8") + 2_000_000
+    trade = instruct(
+        p2pledger, young_place, "broker-7", "broker-8", "W-2", str(price), *where_it_is_noon(p2pledger, young_place)
+    )
+    digest = p2pledger("instruction", "show", "W-2", "--json", *young_place).values["digest"]
     affirm = ("instruction", "affirm", "--instruction", "W-2", "--by", "broker-8", "--legs", digest)
-    assert p2pledger(*affirm, *place).code == 0
+    assert p2pledger(*affirm, *young_place).code == 0
     lacks = "broker-8 lacks 2,000,000.00 CNY@ICBC"
     lock = ("instruction", "lock", "--instruction", "W-2", "--by", "broker-7")
-    refused = p2pledger(*lock, *place)
+    refused = p2pledger(*lock, *young_place)
     assert (refused.code, f"  who:   {lacks}\n" in refused.talk, "leg 1" in refused.talk) == (1, True, False)
-    told = p2pledger(*lock, "--simulate", "--json", *place).values
+    told = p2pledger(*lock, "--simulate", "--json", *young_place).values
     assert [(each["name"], each["needed"] - each["free"]) for each in told["short"]] == [("broker-8", 200_000_000)]
-    assert lacks in p2pledger("instruction", "simulate", "W-2", *place).talk
+    assert lacks in p2pledger("instruction", "simulate", "W-2", *young_place).talk
     [task] = [
         line
-        for line in p2pledger("party", "tasks", "broker-8", "--json", *place).values["lines"]
+        for line in p2pledger("party", "tasks", "broker-8", "--json", *young_place).values["lines"]
         if line["what"] == "cover"
     ]
     assert (task["reference"], task["sentence"].startswith(f"{lacks} for instruction W-2")) == (trade, True)
-    assert task["deadline_ms"] == told_due(p2pledger, place)
-    too_much = money_of(p2pledger, place, "broker-7") + Decimal("0.01")
-    transfer = p2pledger("tx", "transfer", "broker-7", "broker-8", CASH, too_much, *place)
+    assert task["deadline_ms"] == told_due(p2pledger, young_place)
+    too_much = money_of(p2pledger, young_place, "broker-7") + Decimal("0.01")
+    transfer = p2pledger("tx", "transfer", "broker-7", "broker-8", CASH, too_much, *young_place)
     assert "broker-7 lacks 0.01 CNY@ICBC" in transfer.talk
 
 
@@ -99,22 +101,22 @@ def told_due(p2pledger: Command, place: Place) -> int:
 
 
 @pytest.mark.slow
-def test_a_block_shows_what_an_instruction_settled_in_it(p2pledger: Command, place: Place) -> None:
-    instruct(p2pledger, place, "broker-7", "broker-8", "W-3", "120", *where_it_is_noon(p2pledger, place))
-    digest = p2pledger("instruction", "show", "W-3", "--json", *place).values["digest"]
+def test_a_block_shows_what_an_instruction_settled_in_it(p2pledger: Command, young_place: Place) -> None:
+    instruct(p2pledger, young_place, "broker-7", "broker-8", "W-3", "120", *where_it_is_noon(p2pledger, young_place))
+    digest = p2pledger("instruction", "show", "W-3", "--json", *young_place).values["digest"]
     affirm = ("instruction", "affirm", "--instruction", "W-3", "--by", "broker-8", "--legs", digest)
-    assert p2pledger(*affirm, *place).code == 0
-    height = p2pledger("instruction", "settle", "--instruction", "W-3", "--by", "broker-8", "--json", *place).values[
-        "height"
-    ]
-    told = p2pledger("network", "block", "show", height, "--json", *place).values["settled"]
+    assert p2pledger(*affirm, *young_place).code == 0
+    height = p2pledger(
+        "instruction", "settle", "--instruction", "W-3", "--by", "broker-8", "--json", *young_place
+    ).values["height"]
+    told = p2pledger("network", "block", "show", height, "--json", *young_place).values["settled"]
     assert [(row["what"], row["from"], row["to"], row["asset"], row["amount"]) for row in told] == [
         ("instruction W-3", "broker-7", "broker-8", BOND, "100"),
         ("instruction W-3", "broker-8", "broker-7", CASH, "120.00"),
     ]
-    shown = p2pledger("network", "block", "show", height, *place).data.splitlines()
+    shown = p2pledger("network", "block", "show", height, *young_place).data.splitlines()
     assert "instruction W-3  broker-8  broker-7  CNY@ICBC           120.00" in shown
-    assert p2pledger("network", "block", "show", 0, "--json", *place).values["settled"] == []
+    assert p2pledger("network", "block", "show", 0, "--json", *young_place).values["settled"] == []
 
 
 @pytest.mark.slow

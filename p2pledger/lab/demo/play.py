@@ -28,6 +28,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.amendments import build_amendment
 from p2pledger.client.api.preparing.book_names import with_trading_fields
 from p2pledger.client.api.preparing.expected_terms import with_expected_terms
+from p2pledger.client.api.preparing.own_sides import SideDefaults
 from p2pledger.client.api.preparing.subscribing import convert_quantities
 from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE, with_offsets
 from p2pledger.client.risks import accepting
@@ -285,7 +286,8 @@ class _Player:
             if kind.amends:
                 operations.append(await build_amendment(client, kind, given, names, salt, earlier=operations))
             else:
-                operations.append(parse_operation(call.operation, given, names, salt))
+                operation = parse_operation(call.operation, given, names, salt)
+                operations.append(await SideDefaults().with_calendar(client, operation, given))
         operations = await with_confirmed_terms(client, operations, [call.fields for call in act.calls])
         return await with_expected_terms(client, operations, is_draft=False)
 

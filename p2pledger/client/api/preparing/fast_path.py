@@ -33,6 +33,7 @@ from p2pledger.client.api.preparing.amendments import fetch_all_terms, find_drop
 from p2pledger.client.api.preparing.expected_terms import with_expected_terms
 from p2pledger.client.api.preparing.own_sides import (
     PLAIN_TRADE,
+    WITH_MARKET_DEFAULTS,
     SideDefaults,
     warn_of_rivals,
     with_leg_count,
@@ -298,7 +299,7 @@ class FastPath:
         for number, (call, built) in enumerate(zip(calls, prepared, strict=True)):
             try:
                 for at, (name, fields) in enumerate(call):
-                    if name == "instruct" and built:
+                    if name in WITH_MARKET_DEFAULTS and built:
                         built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
             except InvalidInput:  # The general path raises it again, for this caller alone.
                 prepared[number] = None

@@ -88,7 +88,7 @@ class SideDefaults:
         return operation
 
     async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
-        """Return an operation with the calendar that its fields omit, and also the tolerance if it has an own reference.
+        """Return an operation with the calendar that its fields omit, and the tolerance if it has an own reference.
 
         An instruction with only a common reference gets the salt of its next entry. Raises InvalidInput
         ``identifier_used``.
