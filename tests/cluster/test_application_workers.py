@@ -8,10 +8,16 @@ import trio
 
 import p2pledger
 from p2pledger import Refused, sync
-from p2pledger.application import Rejected
+from p2pledger.application import Account, Rejected
 from p2pledger.engine.node.trials import MAX_PENDING
 from p2pledger.engine.system import child_pids, process_status
+from p2pledger.primitives.applications.values import encode_value
+from p2pledger.primitives.chain.transactions import Transaction, Transfer
+from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.reasons import Reason
 from tests.polling import wait_until
+from tests.services.web.conftest import keypair
 
 pytestmark = pytest.mark.slow
 
@@ -58,6 +64,20 @@ def test_a_long_call_of_c_hangs_no_trial_and_no_query(tmp_path, rules):
             ledger.query("count", size=ENDLESS)
         assert ledger.call("check", by="alice", size=3, once="first").value == ledger.query("count", size=3).value == 1
         assert "the trial of 'check' has failed" in cluster.log_path("node-1").read_text()
+
+
+def test_a_call_after_other_operations_is_tried(tmp_path):
+    with sync.Cluster(1, application=write_application(tmp_path, 10), holdings={"EUR@BANK": 9}) as cluster:
+        client, key = cluster.ledger("alice").client, keypair(cluster, "alice")
+        alice, bob = (bytes(Account.of_member(name)) for name in ("alice", "bob"))
+
+        def submit(size):
+            call = CallApplication(alice, "check", encode_value({"size": size}))
+            operations = Transfer(source=alice, target=bob, asset=asset_id("EUR@BANK"), amount=1), call
+            transaction = Transaction(cluster.genesis.network_id, 500, bytes([size] * 16), alice, operations)
+            return client.submit_and_wait([transaction.sign([key])])[0].reason
+
+        assert [submit(ENDLESS), submit(3)] == [Reason.APPLICATION_FAILED, Reason.OK]
 
 
 async def test_a_busy_node_admits_no_call_untried(tmp_path):

@@ -166,6 +166,8 @@ def test_the_commands_call_query_and_upgrade(tmp_path, p2pledger_process):
         assert run("call", "take", "units=5", "--by", "alice", "--pay", f"{CASH}=5") == "5\n"
         assert "underpaid" in run("call", "take", "units=5", "--by", "alice", code=1)
         assert json.loads(run("query", "get", "key=taken", "--json"))["value"] == 5
+        (careless := tmp_path / "careless.py").write_text(Path(probe.__file__).read_text() + "import os\nos.getenv\n")
+        assert "with os.getenv" in run("install", f"{careless}:Second", code=2)
         upgrade = "upgrade", f"{probe.__file__}:Second", "--by"
         assert "Nobody Here" in run(*upgrade, "Nobody Here", code=2)
         assert "proposal 1 upgrades to Second" in run(*upgrade, genesis_account_id("node-1").hex())

@@ -64,6 +64,8 @@ class Trials:
         ]
 
         def run(checked: CheckedTransactions) -> Refusals:
+            if mode is TrialMode.IN_WORKER and len(earlier) + len(checked) > MAX_TRIALS:
+                return {}  # A trial there costs more than the call in a block, so the node is busy sooner.
             tried = checked.accepted(len(checked) if must_try else MAX_TRIALS)
             refusable = [] if is_busy else tried[:MAX_TRIALS]
             waiting, certain, doubtful = tried, {}, dict[bytes, TrialRefusal]()

@@ -12,6 +12,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import stored_nodes
+from p2pledger.engine.directory.application_libraries import require_stated_imports
 from p2pledger.engine.directory.applications import allow_installed
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -35,7 +36,7 @@ from p2pledger.market.features.applications.table_checks import unreadable_rows
 from p2pledger.market.features.applications.upgrades import is_paged, upgrade
 from p2pledger.market.index.execution import Execution
 from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.applications.code import ApplicationCode, allow_code
+from p2pledger.primitives.applications.code import ApplicationCode, allow_code, require_votable
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -75,6 +76,7 @@ def rehearse_upgrade(directory: Path, code: ApplicationCode, *, is_proposed: boo
     """Rehearse a version on one of a directory's nodes. Return None if no node has blocks, or a vote has accepted it.
 
     With ``is_proposed``, an earlier version is rehearsed too. Otherwise a node only needs it for a replay.
+    Raises InvalidInput for a new version that could not be proposed.
     """
     genesis = load_genesis(directory)
     folders = [node_directory(directory, name) for name in stored_nodes(directory)]
@@ -92,6 +94,8 @@ def rehearse_upgrade(directory: Path, code: ApplicationCode, *, is_proposed: boo
         accepted |= {(each.name, each.digest) for _, each in books.rows(ApplicationVersion)}
     if (code.name, code.digest) in accepted:
         return None
+    require_votable(code)
+    require_stated_imports(code)
     if row.next_name or upgrade_phase(books).is_running:
         return Rehearsal(parent.height, fault="another upgrade has not ended yet")
     rules = rules_version_after(parent.header, state, Chainspec.of(genesis))

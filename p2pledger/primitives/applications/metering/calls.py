@@ -167,10 +167,13 @@ def guard_call(function: Any) -> Any:
     """Return the function that the application calls in place of this one."""
     if type(function) in _PYTHON_FUNCTIONS and f"{function.__module__}"[:10] in _SELF_METERED:
         return function  # This most frequent case calls no C, which is slow while a method runs in Python 3.11.
-    if _counts_itself(function):
+    if isinstance(function, type) and function.__init__ is Random.__init__:  # type: ignore[misc]
+        receiver, name = None, "random.Random"
+    elif _counts_itself(function):
         is_charged = isinstance(function, type) and (issubclass(function, _BUILT_FROM_ITEMS) or is_model(function))
         return functools.partial(_construct, function) if is_charged else function
-    receiver, name = _identify(function)
+    else:
+        receiver, name = _identify(function)
     meter = active_meter()
     if name == "builtins.breakpoint" and WORKERS:
         return lambda *_, **__: None
@@ -307,7 +310,8 @@ def _require_repeatable(receiver: Any, name: str, arguments: list[Any], options:
         why = _READS_ZONE
     if why:
         raise RuntimeError(f"{name.rpartition('.')[2]}() {why}")
-    is_unseeded = name == "random.Random" and all(each is None for each in (*arguments, *options.values()))
+    takes_seed = name == "random.Random" or (name in ("__init__", "seed") and isinstance(receiver, Random))
+    is_unseeded = takes_seed and all(each is None for each in (*arguments, *options.values()))
     if is_unseeded or receiver is _SHARED_RANDOM or type(receiver) is SystemRandom:
         raise RuntimeError("random numbers differ between validators: use Random(seed), with a seed from the state")
 
