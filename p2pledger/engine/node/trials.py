@@ -68,7 +68,7 @@ class Trials:
                 return {}  # A trial there costs more than the call in a block, so the node is busy sooner.
             tried = checked.accepted(len(checked) if must_try else MAX_TRIALS)
             refusable = [] if is_busy else tried[:MAX_TRIALS]
-            waiting, certain, doubtful = tried, {}, dict[bytes, TrialRefusal]()
+            waiting, certain, doubtful = tried, dict[bytes, TrialRefusal](), dict[bytes, TrialRefusal]()
             for state, height, time_ms in states:
                 found = self._application.try_transactions(state, waiting, height, time_ms, self._spec, rules_version)
                 certain |= {data: each for data, each in found.items() if not each.signer}
@@ -76,7 +76,7 @@ class Trials:
                 doubtful = {data: doubtful.get(data, found[data]) for _, data in waiting}
                 if not waiting:
                     break
-            return certain | _without_dependent(certain | doubtful, earlier, refusable) if doubtful else certain
+            return {**certain, **_without_dependent(certain | doubtful, earlier, refusable)} if doubtful else certain
 
         return run, JobKind.UNBOUNDED if mode is TrialMode.IN_PLACE else JobKind.TRIAL
 

@@ -257,7 +257,9 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
         _charge(meter, receiver, name, arguments, options)
         if name == "format" and isinstance(receiver, str) and _has_nested_fields(receiver):
             function, arguments, options = _ChargedFormatter().vformat, [receiver, arguments, options], {}
-    result = (_GuardedPartial if function is functools.partial else function)(*arguments, **options)
+    if function is functools.partial:
+        return _GuardedPartial(*arguments, **options)
+    result = function(*arguments, **options)
     if name in _FORMATTING:
         require_no_address(result, receiver, arguments, options)
     if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):
