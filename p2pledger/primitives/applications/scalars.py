@@ -96,10 +96,10 @@ def decimal_text(number: Decimal) -> str:
 
 def in_utc(time: datetime) -> datetime:
     """Return the same instant in UTC. Raises ValueError for a naive time, whose meaning depends on the machine."""
-    if time.utcoffset() is None:
+    if (offset := time.utcoffset()) is None:
         raise ValueError("a datetime needs a time zone")
     try:
-        return time if time.tzinfo is UTC else time.astimezone(UTC)
+        return time if time.tzinfo is UTC else time.replace(tzinfo=UTC, fold=0) - offset
     except OverflowError:
         raise ValueError("a datetime must be in the years 1 to 9999, in UTC") from None
 

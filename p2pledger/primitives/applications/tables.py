@@ -32,7 +32,9 @@ class Context(Protocol):
 
 
 class Table(Generic[_KeyT, _RowT]):
-    """Rows of one type under keys of one type. Declare it in a module: ``SEATS = Table[str, Seat]("seat")``.
+    """Rows of one type under keys of one type. Declare it at the top level of a module:
+
+        SEATS = Table[str, Seat]("seat")
 
     A key is a scalar or a tuple of scalars. The rows are in ``ctx.store``, under the name and the parts of the key.
     The classes in a row must be frozen. A key or a row that does not fit raises ValueError, also when it is read.

@@ -84,7 +84,7 @@ def _arguments_schema(line: MethodLine) -> Schema:
 
 
 def _query_operation(general: Schema, line: MethodLine, name: str) -> Schema:
-    operation = deepcopy(general) | {"operationId": f"query_{line.name}", "summary": line.summary or line.name}
+    operation: Schema = deepcopy(general) | {"operationId": f"query_{line.name}", "summary": line.summary or line.name}
     arguments = {
         "name": "arguments",
         "in": "query",

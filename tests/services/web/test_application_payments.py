@@ -8,7 +8,7 @@ from p2pledger import InvalidInput
 from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.features.applications.files import write
-from tests.services.web.conftest import bearer, keypair
+from tests.services.web.application_calls import call
 
 pytestmark = pytest.mark.slow
 CASH = "CNY@ICBC"
@@ -29,21 +29,13 @@ def cluster(tmp_path_factory):
 
 
 def test_a_text_counts_whole_units_and_a_number_is_refused(cluster, web, p2pledger):
-    ledger, key = cluster.ledger("broker-1"), keypair(cluster, "broker-1")
-
-    def post(amount, status):
-        body = json.dumps({"method": "tip", "by": "broker-1", "pay": {CASH: amount}}).encode()
-        return web.post("application/calls", body, status, **bearer(web, key))
-
-    draft = post("6", 200)
-    signature = key.sign(bytes.fromhex(draft["message"]))
-    web.post(f"drafts/{draft['id']}/signatures?key={key.public_key.hex()}&signature={signature.hex()}")
-    web.reach((outcome := web.post(f"drafts/{draft['id']}/submission"))["height"])
+    ledger, outcome = cluster.ledger("broker-1"), call(cluster, web, by="broker-1", method="tip", pay={CASH: "6"})
+    web.reach(outcome["height"])
     words = "application", "call", "tip", "--by", "broker-1", "--pay", f"{CASH}=6", "--json", "-d", cluster.directory
     assert web.get(f"application/results/{outcome['id']}")["value"] == 600
     assert json.loads(p2pledger(*words).data)["value"] == 600
     assert ledger.call("tip", by="broker-1", pay={CASH: "6"}).value == 600
     for amount in 6, 6.5:
-        assert post(amount, 400)["code"] == "bad_amount"
+        assert call(cluster, web, 400, "broker-1", method="tip", pay={CASH: amount})["code"] == "bad_amount"
         with pytest.raises(InvalidInput):
             ledger.call("tip", by="broker-1", pay={CASH: amount})

@@ -13,8 +13,8 @@ import trio
 from p2pledger import aio, connect, sync
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.features.applications.grain.silo import LOTS, MANDATES, Silo
-from tests.market.features.applications.test_types import ALICE, BOB, FULL_LOT, LOT
-from tests.services.web.test_applications import call
+from tests.market.features.applications.lots import ALICE, BOB, FULL_LOT, LOT
+from tests.services.web.application_calls import call
 
 pytestmark = pytest.mark.slow
 

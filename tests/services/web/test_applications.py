@@ -11,7 +11,7 @@ from p2pledger.sync import Cluster
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.features.applications.files import write
 from tests.market.features.applications.probe import CASH, Probe
-from tests.services.web.conftest import bearer, keypair
+from tests.services.web.application_calls import call
 
 pytestmark = pytest.mark.slow
 
@@ -20,16 +20,6 @@ pytestmark = pytest.mark.slow
 def cluster():
     with Cluster(1, application=Probe, holdings={CASH: 100}, processes=False, index=True) as running:
         yield running
-
-
-def call(cluster, web, status=200, **body):
-    key = keypair(cluster, "alice")
-    draft = web.post("application/calls", json.dumps({"by": "alice", **body}).encode(), status, **bearer(web, key))
-    if status != 200:
-        return draft
-    signature = key.sign(bytes.fromhex(draft["message"]))
-    web.post(f"drafts/{draft['id']}/signatures?key={key.public_key.hex()}&signature={signature.hex()}")
-    return web.post(f"drafts/{draft['id']}/submission")
 
 
 def test_a_call_its_result_and_its_event_are_decoded(cluster, web):

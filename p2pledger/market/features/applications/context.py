@@ -322,15 +322,14 @@ class Context:
             raise Reject("payout_refused", error.reason.title) from None
 
     @ledger_entry
-    def emit(self, event: object, /, **fields: object) -> None:
+    def emit(self, name: object, /, **fields: object) -> None:
         """Add an event, which clients read with ``application_events``.
 
         Give a name and fields, or a record. The name of a record's class is that of the event.
         """
         self._require_writing("emit")
-        name = event
-        if type(event) is not str and not self._method.is_basic:
-            name, fields = (base_scalar(event), fields) if isinstance(event, str) else self._split_event(event, fields)
+        if type(name) is not str and not self._method.is_basic:
+            name, fields = (base_scalar(name), fields) if isinstance(name, str) else self._split_event(name, fields)
         if type(name) is not str or not 0 < len(name.encode()) <= MAX_NAME_BYTES:
             raise ValueError(f"the name of an event must be a str of 1 to {MAX_NAME_BYTES} bytes")
         data = encode_within(fields, MAX_RESULT_BYTES, "an event", None if self._method.is_basic else self._meter)

@@ -5,11 +5,11 @@ import pytest
 import p2pledger
 from p2pledger.market.serving.environment import find_obstacle
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
-from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import Sandbox
 from tests.market.features.applications import snippets
 from tests.market.features.applications.files import write
 from tests.market.features.applications.transcript import HEAD, call, count_steps, create_sandbox
+from tests.market.features.applications.voting import enact
 
 
 @pytest.fixture(scope="module")
@@ -165,15 +165,6 @@ def test_a_version_of_rules_9_counts_only_its_rows(looping):
     sandbox.call("cache", by="alice")
     with pytest.raises(p2pledger.Refused, match="LimitExceeded"):
         sandbox.call("loop", by="alice", rounds=0, rows=1_001)
-
-
-def enact(sandbox, change):
-    issuer = sandbox.account("issuer")
-    proposal = Propose(issuer, bytes(16), "A change", (Option("yes", (change.encode(),)),))
-    for operation in proposal, CastVote(issuer, proposal.id, (1,)):
-        assert results_of(sandbox, [sandbox.sign([operation], "issuer")]) == ["ok"]
-    for _ in range(40):
-        sandbox.execute(sandbox.build())
 
 
 def test_a_version_of_rules_9_keeps_its_results_until_an_upgrade_meters_it(looping):

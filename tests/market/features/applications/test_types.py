@@ -2,17 +2,16 @@
 
 import re
 from dataclasses import replace
-from datetime import UTC, date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from importlib.metadata import version
 from pathlib import Path
-from uuid import UUID
 
 import msgpack
 import pytest
 
 from p2pledger import BadConfiguration, InvalidInput, P2PLedgerError, Refused
-from p2pledger.application import Account, Rejected
+from p2pledger.application import Rejected
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.changes import ActivateRules
@@ -21,23 +20,9 @@ from p2pledger.validation import Sandbox
 from tests.market.features.applications.files import write
 from tests.market.features.applications.grain.models import Grade, Lodged, Lot, Place, Stage
 from tests.market.features.applications.grain.silo import Silo
-from tests.market.features.applications.test_metering import enact
+from tests.market.features.applications.lots import ALICE, BOB, FULL_LOT, LOT, PLAIN
+from tests.market.features.applications.voting import enact
 
-ALICE, BOB = Account.of_member("alice"), Account.of_member("bob")
-PLAIN = {"serial": "L1", "tonnes": Decimal("2.5"), "harvested": date(2026, 8, 1)}
-LOT = Lot(**PLAIN)
-FULL_LOT = replace(
-    LOT,
-    grade=Grade.FEED,
-    crop="oats",
-    place=Place("south", 3),
-    origin={"farm": "Åby", "certificate": UUID(int=7)},
-    inspected=datetime(2026, 8, 2, 12, 0, 0, 5, tzinfo=timezone(timedelta(hours=2))),
-    readers=frozenset({ALICE, BOB}),
-    shares={BOB: 10**30, ALICE: -1},
-    samples=(Decimal("1e3"), Decimal("-0.010")),
-    notes={"any": [1, {"day": date(2026, 1, 1)}]},
-)
 IMPORTS = """
 from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass, field, replace
