@@ -13,7 +13,7 @@ had sent. With an idempotency key (``once="T-17"``) it can be repeated safely.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from contextvars import copy_context
@@ -28,6 +28,7 @@ from anyio.from_thread import BlockingPortal
 from p2pledger import sync
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
+from p2pledger.client.api.code.application_results import ApplicationEvent
 from p2pledger.client.api.code.typed_calls import ApplicationT, create_proxy
 from p2pledger.client.api.features.events import Event
 from p2pledger.client.api.features.executions import Execution
@@ -242,9 +243,12 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
         pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
+        at: str | int = "",
     ) -> ApplicationT:
         """Return the proxy of ``p2pledger.Ledger.app``, whose methods are awaited in asyncio."""
-        proxy: ApplicationT = create_proxy(kind, self, is_async=True, by=by, pay=pay, once=once, timeout_s=timeout_s)
+        proxy: ApplicationT = create_proxy(
+            kind, self, is_async=True, by=by, at=at, pay=pay, once=once, timeout_s=timeout_s
+        )
         return proxy
 
     def events(
@@ -256,6 +260,13 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
     def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Stream[Execution]:
         """Return the stream of ``p2pledger.Ledger.executions``, to be read with ``async for`` in asyncio."""
         return Stream(self.blocking._portal, self.inner.executions(account, after=after, until=until))
+
+    def follow_application_events(
+        self, *, after: int = 0, names: Sequence[str | type] = (), until: int | str | None = None
+    ) -> Stream[ApplicationEvent]:
+        """Return the stream of ``p2pledger.Ledger.follow_application_events``, for ``async for`` in asyncio."""
+        inner = self.inner.follow_application_events(after=after, names=names, until=until)
+        return Stream(self.blocking._portal, inner)
 
 
 connect = _to_async_context(sync.connect, Ledger)

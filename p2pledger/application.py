@@ -35,6 +35,7 @@ if TYPE_CHECKING:
         Rejected,
         WakeUp,
     )
+    from p2pledger.client.api.code.composed_calls import CallSimulation
     from p2pledger.lab.determinism import InvariantBroken, Nondeterministic
     from p2pledger.market.features.applications.context import Context, Store
 
@@ -44,6 +45,7 @@ __all__ = [
     "ApplicationEvent",
     "Call",
     "CallResult",
+    "CallSimulation",
     "Context",
     "InvariantBroken",
     "Nondeterministic",
@@ -66,6 +68,7 @@ _HOMES = {
         ("ApplicationEvent", "CallResult", "ProvedValue", "QueryResult", "Rejected", "WakeUp"),
         "client.api.code.application_results",
     ),
+    "CallSimulation": "client.api.code.composed_calls",
     **dict.fromkeys(("InvariantBroken", "Nondeterministic"), "lab.determinism"),
     **dict.fromkeys(("Context", "Store"), "market.features.applications.context"),
 }

@@ -18,7 +18,7 @@ import atexit
 import os
 import threading
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from decimal import Decimal
@@ -33,6 +33,7 @@ from anyio.from_thread import BlockingPortal
 from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
+from p2pledger.client.api.code.application_results import ApplicationEvent
 from p2pledger.client.api.code.typed_calls import ApplicationT, create_proxy
 from p2pledger.client.api.features.events import Event
 from p2pledger.client.api.features.events import Stream as EventStream
@@ -357,10 +358,11 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
         pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
+        at: str | int = "",
     ) -> type[ApplicationT]:
         """Like ``p2pledger.Ledger.app``, with methods that block. A type checker takes the proxy for the class."""
         proxy: type[ApplicationT] = create_proxy(
-            kind, self, is_async=False, by=by, pay=pay, once=once, timeout_s=timeout_s
+            kind, self, is_async=False, by=by, at=at, pay=pay, once=once, timeout_s=timeout_s
         )
         return proxy
 
@@ -373,6 +375,12 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
     def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Stream[Execution]:
         """Like ``p2pledger.Ledger.executions``, as an iterator that blocks until the next execution."""
         return self._open_stream(self.inner.executions(account, after=after, until=until))
+
+    def follow_application_events(
+        self, *, after: int = 0, names: Sequence[str | type] = (), until: int | str | None = None
+    ) -> Stream[ApplicationEvent]:
+        """Like ``p2pledger.Ledger.follow_application_events``, as an iterator that blocks until the next event."""
+        return Stream(self.portal, self.inner.follow_application_events(after=after, names=names, until=until))
 
     def _open_stream(self, inner: EventStream[Any]) -> Stream[Any]:
         if inner.start:

@@ -133,6 +133,7 @@ class Cluster:
     ``processes``: False runs all nodes in one thread of this process, with real files, sockets and TLS. They start in a
     fraction of a second, but share one core, and cannot be paused or killed as abruptly.
     ``index``: the node that keeps the history index. True means the first, False none, and None the stored setting.
+    A new cluster with an application keeps one by default.
     ``overrides``: genesis parameters by name, such as ``{"block_interval_ms": 40}``.
     ``name``: the name of a new network in its genesis.
     ``start``: the date (00:00 UTC) or time at which a new ledger's clocks start, in the past or the future.
@@ -206,6 +207,12 @@ class Cluster:
         self._clients: set[Client] = set()
         self._lock: DirectoryLock | None = None
         degree = convert_integer(degree)
+        if (
+            index is None
+            and self._code is not None
+            and not (self._given_directory and is_cluster(self._given_directory))
+        ):
+            index = True
         self._nodes = Nodes(trace=trace, degree=degree, ready_within_s=ready_within_s, processes=processes, index=index)
 
     # --- start and end ----------------------------------------------------------------------------------------------

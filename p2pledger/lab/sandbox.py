@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import timedelta
 from decimal import Decimal
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TypeAlias
 
 from p2pledger import core
 from p2pledger.client.access.keyfiles import development_keypair
+from p2pledger.client.api.code.application_events import checked_range
 from p2pledger.client.api.code.application_results import (
     ApplicationEvent,
     CallResult,
@@ -20,18 +22,29 @@ from p2pledger.client.api.code.application_results import (
     WakeUp,
     decode_result,
     encode_arguments,
+    event_names,
+    event_of,
     events_of,
     find_method,
     payments_of,
-    refusal_of,
     result_of_query,
     wake_ups_of,
+)
+from p2pledger.client.api.code.composed_calls import (
+    CallSimulation,
+    decode_values,
+    refusal_among,
+    simulation_of,
+    with_only_value,
+    with_signers,
 )
 from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
 from p2pledger.client.api.ledger_base import FieldInput, normalise_value
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
 from p2pledger.client.api.preparing.amendments import confirm_dropped_items
+from p2pledger.client.api.views.applications import query_view
 from p2pledger.cluster.times import duration_ms
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.applications import (
     Applications,
     ApplicationSource,
@@ -55,6 +68,7 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.rule import Refused as RuleRefused
+from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.applications.calls import Call, ValueT
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
@@ -68,6 +82,7 @@ from p2pledger.primitives.conversions import convert_integer, convert_text
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import UpgradeApplication
+from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import AssetKind, account_of_key, asset_id
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
@@ -81,6 +96,8 @@ from p2pledger.primitives.schema.schemas import Operation
 _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000
 """The genesis time: Monday 2026-03-02, at midnight UTC."""
+_KEPT_STATES: Final = 1_000
+_SignedCalls: TypeAlias = Sequence[tuple[Call[Any], str | Keypair]]
 _ISSUE_BYTES: Final = 64
 _ENVELOPE_BYTES: Final = 256
 """Upper bounds in bytes: of an encoded ``Issue``, and of a single-signature transaction without its operations."""
@@ -144,6 +161,7 @@ class Sandbox(Chain):
         )
         refuse_founding(genesis.check().rules)
         super().__init__(genesis, node_key, application=code)
+        self._past: dict[int, tuple[core.Version, BlockContext]] = {}
         self._accounts = {member.name: member.account for member in genesis.members}
         self._twin = Twin() if code and check_determinism else None
         if code is not None:
@@ -179,7 +197,7 @@ class Sandbox(Chain):
         self._accounts = find_accounts(state, list(map(convert_text, accounts)))
         self._keys = {name: development_keypair(0, "member", name) for name in self._accounts}
         keys = {self._accounts[name]: key for name, key in self._keys.items()}
-        self._block = block
+        self._block, self._past = block, {}
         self._replace_state(replace_keys(state, Validator(node_key.public_key, 1, _ISSUER), keys))
         self._twin, self._salts, self._is_restored, self.opening = None, count(), True, ()
         return self
@@ -237,10 +255,13 @@ class Sandbox(Chain):
 
     def execute(self, block: FullBlock) -> BlockResult:
         """Validate and execute the next block, as ``Chain.execute`` does. Then check the application, if any."""
-        parent, result = self.state, super().execute(block)
+        parent, place = self.state, self._place
+        result = super().execute(block)
         if self._twin is not None:
             self._twin.check(parent, self._block.header, block.batches, self._outcome)
         if self.genesis.application:
+            self._past[place.height] = parent, place
+            self._past.pop(place.height - _KEPT_STATES, None)
             self._check_invariants()
             self._check_wake_ups(parent)
         return result
@@ -248,7 +269,7 @@ class Sandbox(Chain):
     def copy(self) -> Self:
         """Return an independent sandbox at the same block. It does not check determinism."""
         other = super().copy()
-        other._twin = None
+        other._twin, other._past = None, dict(self._past)
         return other
 
     def close(self) -> None:
@@ -274,9 +295,12 @@ class Sandbox(Chain):
         *,
         by: str | Keypair = "",
         pay: Mapping[str, str | int | Decimal] | None = None,
+        at: int | None = None,
     ) -> type[ApplicationT]:
         """Like ``Ledger.app``, with methods that block. A type checker takes the proxy for the class."""
-        proxy: type[ApplicationT] = create_proxy(kind, self, is_async=False, by=by, pay=pay)
+        proxy: type[ApplicationT] = create_proxy(
+            kind, self, is_async=False, by=by, at="" if at is None else at, pay=pay
+        )
         return proxy
 
     def call(
@@ -293,19 +317,48 @@ class Sandbox(Chain):
         The refusal of a call that has raised an exception has the traceback in its ``why``.
         """
         call = complete_call(method, arguments, by, pay)
-        result = self.execute(self.build([self.sign_call(call, by=by)]))
+        result = self._execute_calls([(call, by)])
+        return CallResult(result.value[0], result.outcome)
+
+    def call_all(self, calls: Sequence[Call[Any]], *, by: str | Keypair = "") -> CallResult[list[Any]]:
+        """Execute several calls as one transaction, in a block of its own, as ``Ledger.call_all`` does."""
+        return self._execute_calls(with_signers(calls, by))
+
+    def _execute_calls(self, pairs: _SignedCalls) -> CallResult[list[Any]]:
+        result, calls = self.execute(self.build([self._sign_calls(pairs)])), [call for call, _ in pairs]
         [receipt] = result.receipts()
         outcome = Outcome(
             receipt.id, self.height, self.time_ms, receipt.code, receipt.operation, result.rules.get(0, "")
         )
         if not outcome.ok:
-            refusal = refusal_of(outcome)
+            refusal = refusal_among(outcome, calls)
             for fault in self._outcome.faults:
                 if fault.reference == outcome.id:
-                    refusal.why = f"{fault.summary}\n{fault.traceback}"
+                    refusal.why = f"{outcome.rule}\n{fault.summary}\n{fault.traceback}".lstrip()
             raise refusal
-        value = decode_result(self._view("application_result", self.height, outcome.id, 0).value)
-        return CallResult(call.decode(value), outcome)
+        values = self._view("application_results", self.height, outcome.id, 0).values or (b"",)
+        return CallResult(decode_values(list(map(decode_result, values)), calls), outcome)
+
+    def simulate_call(
+        self,
+        method: str | Call[ValueT],
+        /,
+        *,
+        by: str | Keypair,
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        **arguments: object,
+    ) -> CallSimulation[ValueT]:
+        """Like ``Ledger.simulate_call``, with the rights of ``by`` in a closed network."""
+        return with_only_value(self.simulate_calls([complete_call(method, arguments, by, pay)], by=by))
+
+    def simulate_calls(self, calls: Sequence[Call[Any]], *, by: str | Keypair = "") -> CallSimulation[list[Any]]:
+        """Like ``Ledger.simulate_calls``, with the rights of the first signer in a closed network."""
+        pairs = with_signers(calls, by)
+        operations = encode_operations([self._build_call(*each) for each in pairs])
+        with _refusing_reads():
+            key = by.public_key if isinstance(by, Keypair) else b""
+            answer = simulate_calls(self._reading(by=pairs[0][1]), (operations, 0, key))
+        return simulation_of(answer, [call for call, _ in pairs])
 
     def sign_call(
         self,
@@ -317,23 +370,55 @@ class Sandbox(Chain):
         **arguments: object,
     ) -> bytes:
         """Return a signed call of the application, for a block of several transactions. Raises InvalidInput."""
-        key, account = (
-            (self.keypair(by), self.account(by)) if isinstance(by, str) else (by, account_of_key(by.public_key))
-        )
-        given = complete_call(method, arguments, by, pay)
-        name, data = given.method, self._encode_arguments("transaction", given.method, given.arguments)
-        payments = payments_of(given.pay, self._decimals()) or None
-        call = self.operation("call_application", by=account.hex(), method=name, arguments=data, payments=payments)
-        valid_until = self.height + self.genesis.parameters.replay_window
-        return Transaction(self.genesis.network_id, valid_until, self._salt(), account, (call,), self._max_fee).sign(
-            [key]
-        )
+        return self._sign_calls([(complete_call(method, arguments, by, pay), by)])
 
-    def query(self, method: str | Call[ValueT], /, **arguments: object) -> QueryResult[ValueT]:
-        """Return the result of one of the application's queries. It raises as ``Ledger.query`` does."""
-        call = complete_call(method, arguments)
-        data = self._encode_arguments("query", call.method, call.arguments)
-        return result_of_query(self._view("application_query", call.method, data), call)
+    def _sign_calls(self, pairs: _SignedCalls) -> bytes:
+        keys = {self._account_of(by): self._key_of(by) for _, by in pairs}
+        operations = tuple([self._build_call(*each) for each in pairs])
+        valid_until, payer = self.height + self.genesis.parameters.replay_window, next(iter(keys))
+        body = Transaction(self.genesis.network_id, valid_until, self._salt(), payer, operations, self._max_fee)
+        return body.sign(keys.values())
+
+    def _build_call(self, call: Call[Any], by: str | Keypair) -> Operation:
+        data = self._encode_arguments("transaction", call.method, call.arguments)
+        payments, account = payments_of(call.pay, self._decimals()) or None, self._account_of(by).hex()
+        return self.operation("call_application", by=account, method=call.method, arguments=data, payments=payments)
+
+    def _account_of(self, by: str | Keypair) -> bytes:
+        return self.account(by) if isinstance(by, str) else account_of_key(by.public_key)
+
+    def _key_of(self, by: str | Keypair) -> Keypair:
+        return self.keypair(by) if isinstance(by, str) else by
+
+    def query(
+        self, method: str | Call[ValueT], /, *, by: str | Keypair = "", _at: int | None = None, **arguments: object
+    ) -> QueryResult[ValueT]:
+        """Return the result of one of the application's queries. It raises as ``Ledger.query`` does.
+
+        In a closed network it has the rights of ``by``, if that is given. ``_at`` is one of the last 1,000 heights.
+        """
+        call = complete_call(method, arguments, by)
+        signer = by or call.by
+        with _refusing_reads():
+            methods = response_of(self._reading(_at), "application", ()).methods
+            data = encode_arguments(find_method(methods, "query", call.method), call.arguments, self.account)
+            name, *given = query_view(call.method, data, self._account_of(signer) if signer else b"")
+            return result_of_query(response_of(self._reading(_at, signer), name, tuple(given)), call)
+
+    def follow_application_events(
+        self, *, after: int = 0, names: Sequence[str | type] = (), until: int | str | None = None
+    ) -> Iterator[ApplicationEvent]:
+        """Like ``Ledger.follow_application_events``, but it ends at the newest event, and has no index."""
+        (after, until), wanted = checked_range(after, until), event_names(names)
+        last = self._view("application").last_event
+        last = min(until, last) if isinstance(until, int) else last
+        while after < last:
+            page = self._view("application_event_selection", after, wanted)
+            if page.first_event > after + 1:
+                what = f"the sandbox no longer has the events from {after + 1:,} to {page.first_event - 1:,}"
+                raise InvalidInput(what, code="events_pruned")
+            yield from (event_of(line) for line in page.lines if line.number <= last)
+            after = page.through
 
     def application_events(self, *, after: int = 0) -> list[ApplicationEvent]:
         """Return up to 500 of the application's events after the number ``after``."""
@@ -409,12 +494,19 @@ class Sandbox(Chain):
         return BlockContext(self.height, self.time_ms, self._spec, self._next_rules)
 
     def _view(self, name: str, *arguments: Value) -> Any:
-        key = bytes(32)
-        operator = Reader(self.state, key, node_key=key)  # A backup's network may be closed.
-        try:
-            return response_of(Reading(self.state, self._place, key, operator), name, arguments)
-        except NoView as refusal:
-            raise InvalidInput(refusal.sentence, code=refusal.code) from None
+        with _refusing_reads():
+            return response_of(self._reading(), name, arguments)
+
+    def _reading(self, height: int | None = None, by: str | Keypair = "") -> Reading:
+        """Return the context of a view for a signer, or else for a node's operator, who reads everything."""
+        state, place = self.state, self._place
+        if height is not None and (height := convert_integer(height)) != self.height:
+            if type(height) is not int or height not in self._past:
+                raise InvalidInput(f"the sandbox has no state of height {height!r:.80}", code="unknown_height")
+            state, place = self._past[height]
+        key = self._key_of(by).public_key if by else bytes(32)
+        session = self._account_of(by).hex() if by else ""
+        return Reading(state, place, key, Reader(self.state, key, session, bytes(32), genesis=self.genesis))
 
     def _encode_arguments(self, kind: str, method: str, arguments: Mapping[str, object]) -> bytes:
         return encode_arguments(find_method(self._view("application").methods, kind, method), arguments, self.account)
@@ -453,6 +545,16 @@ class Sandbox(Chain):
             for reason in self.execute(block).refused().values():
                 raise InvalidInput(f"{asset} cannot be issued", why=reason.sentence.rstrip("."), code=reason.title)
             yield block
+
+
+@contextmanager
+def _refusing_reads() -> Iterator[None]:
+    try:
+        yield
+    except NoView as refusal:
+        raise InvalidInput(refusal.sentence, code=refusal.code) from None
+    except NotEntitled as refusal:
+        raise InvalidInput(str(refusal), code="not_entitled") from None
 
 
 def _checked_units(units: int) -> int:

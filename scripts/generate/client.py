@@ -52,7 +52,7 @@ PLUMBING = {"Connection", "Failover", "IndexClient", "ReadBarriers", "ReliableSu
 """The bases that run a client's session. Of their members, only those in the reference are wrapped."""
 NOT_WRAPPED = {
     "LightClient": {"accept_headers", "follow_restores", "stop_saving"},
-    "Ledger": {"aclose", "app", "client", "events", "executions", "market"},
+    "Ledger": {"aclose", "app", "client", "events", "executions", "follow_application_events", "market"},
     "Client": {"aclose", "connect", "at", "follow", "settlements"},
     "Earlier": {"aclose", "connect"},
     "Cluster": {"client", "connect", "ledger", "node"},

@@ -62,6 +62,7 @@ PUBLIC_METHODS = {
             aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
             app application application_events application_wake_ups call query
+            call_all call_values draft_calls follow_application_events simulate_call simulate_calls
             approval approvals approve reject request_approval
             draft_of draft_program_call drafts each_of enter_pool enter_sides events executions find_outcome holdings
             confidential_income leave_pool lodge_tickets
@@ -116,6 +117,7 @@ PUBLIC_METHODS = {
         "Receipt": "decode encode reason sentence succeeded",
         "Sandbox": """account balance build check copy execute height keypair operation record_id screen sign state
             advance app application_events application_wake_ups call from_backup query sign_call upgrade_application
+            call_all follow_application_events simulate_call simulate_calls
             state_root time_ms transfer""",
         "Timings": "total_s",
     },

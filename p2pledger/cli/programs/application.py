@@ -1,20 +1,19 @@
-"""p2pledger application: call, query and upgrade the Python application that the validators run."""
+"""p2pledger application: show and upgrade the Python application that the validators run."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, Only
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, echo, emit, list_command, listing, print_list
+from p2pledger.cli.programs.application_calls import with_ledger
 from p2pledger.cli.shared.risks import AcceptedRisks, AcceptRiskOption, confirm
 from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.shared.views import CurrentQuery, plain_of, time_text, who_text
-from p2pledger.cli.unfinished import current_command
 from p2pledger.client.risks import Risk
 from p2pledger.primitives.errors import InvalidInput
 
@@ -25,20 +24,13 @@ if TYPE_CHECKING:
     from p2pledger.primitives.applications.code import ApplicationCode
     from p2pledger.primitives.market.changes import Change
     from p2pledger.primitives.notation.values import Names
-    from p2pledger.primitives.responses.applications import ApplicationInfo, ApplicationStatus, EventPage
+    from p2pledger.primitives.responses.applications import ApplicationInfo, ApplicationStatus
 
 _VOTE_COMMAND: Final = "p2pledger network proposal vote {} yes --by NAME"
-_T = TypeVar("_T")
-_Method = Annotated[str, typer.Argument(metavar="METHOD", help="The method's name.")]
-_Arguments = Annotated[
-    list[str] | None,
-    typer.Argument(metavar="NAME=VALUE...", help="An account is a name, bytes are hexadecimal, and a list is JSON."),
-]
 _Code = Annotated[
     str, typer.Argument(metavar="FILE:CLASS", help="A version of the application. FILE may be a package's folder.")
 ]
 _By = Annotated[str, typer.Option("--by", metavar="NAME", help="The member who signs.")]
-_Calling = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "once")]
 
 
 @command
@@ -81,104 +73,6 @@ def show(query: CurrentQuery) -> None:
         print(f"this node runs the replacement {info.replacement.hex()}, without a vote\n")
     methods = sorted(info.methods, key=lambda line: line.kind != "transaction")
     print(listing(methods, ("kind", lambda line: line.kind), ("method", signature_of), ("", lambda line: line.summary)))
-
-
-@command
-def call(
-    method: _Method,
-    by: _By,
-    arguments: _Arguments = None,
-    pay: Annotated[
-        list[str] | None, typer.Option("--pay", metavar="ASSET=AMOUNT", help="Pay an amount such as 6.50; repeatable.")
-    ] = None,
-    *,
-    sending: _Calling,
-) -> None:
-    """Call a transaction, wait until it is final, and print its value. Exit code 1 if it is refused.
-
-    \b
-    Example: p2pledger application call buy seat=A1 --by alice --pay EUR@BANK=25
-    """
-    from p2pledger.primitives.applications.notation import value_to_json
-
-    amounts = dict(word.rpartition("=")[::2] for word in pay or ())
-    if len(amounts) < len(pay or ()) or "" in amounts:
-        raise InvalidInput("write --pay once for each asset, as ASSET=AMOUNT, such as EUR@BANK=6.50", code="usage")
-
-    once = sending.once or current_command().automatic_key()
-
-    async def work(ledger: Ledger) -> None:
-        given = await _parse_arguments(ledger, "transaction", method, arguments)
-        result = await ledger.call(method, by=by, pay=amounts, once=once, timeout_s=sending.timeout, **given)
-        outcome = result.outcome
-        if outcome.is_repeat:
-            current_command().require_not_overtaken(f"its transaction {outcome.id.hex()} has settled")
-        if sending.as_json:
-            about = {"id": outcome.id.hex(), "height": outcome.height, "is_repeat": outcome.is_repeat}
-            emit("p2pledger.application.call/1", {**about, "value": value_to_json(result.value)})
-        else:
-            await _print_value(ledger, result.value)
-            repeat = "  (a repeat: nothing new was done)" * outcome.is_repeat
-            echo(f"final at height {outcome.height}  {outcome.id.hex()}{repeat}")
-
-    _with_ledger(sending.directory, sending.node, by, work)
-
-
-@command
-def ask(method: _Method, arguments: _Arguments = None, *, query: CurrentQuery) -> None:
-    """Print the value of one of the application's queries.
-
-    \b
-    Example: p2pledger application query holder seat=A1
-    """
-    from p2pledger.primitives.applications.notation import value_to_json
-
-    async def work(ledger: Ledger) -> None:
-        result = await ledger.query(method, **await _parse_arguments(ledger, "query", method, arguments))
-        if query.as_json:
-            about = {"height": result.height, "time_ms": result.time_ms}
-            emit("p2pledger.application.query/1", {**about, "value": value_to_json(result.value)})
-        else:
-            await _print_value(ledger, result.value)
-
-    _with_ledger(query.directory, query.node, query.reader, work)
-
-
-@list_command
-def events(
-    after: Annotated[
-        int | None, typer.Option("--after", min=0, help="List the events after this number; by default the newest.")
-    ] = None,
-    limit: Annotated[int, typer.Option("--limit", min=1, max=500, help="How many events to list.")] = 50,
-    *,
-    query: CurrentQuery,
-) -> None:
-    """List the events that the application has emitted."""
-    from p2pledger.client.api.code.application_results import events_of
-    from p2pledger.primitives.applications.notation import fields_text, value_to_json
-
-    async def read(client: Queries, names: Names) -> EventPage:
-        start = max(0, (await client.application()).statement.last_event - limit) if after is None else after
-        return (await client.application_events(after=start)).statement
-
-    page, names = query.read(read)
-    lines = events_of(page, after or 0)[:limit]
-    if query.as_json:
-        plain = [
-            {"number": line.number, "height": line.height, "time_ms": line.time_ms}
-            | {"transaction": line.transaction.hex(), "name": line.name, "fields": value_to_json(line.fields)}
-            for line in lines
-        ]
-        emit("p2pledger.application.events/1", {"events": plain, "last_event": page.last_event})
-        return
-    print_list(
-        lines,
-        (">number", lambda line: line.number),
-        (">height", lambda line: line.height),
-        ("time", lambda line: time_text(line.time_ms)),
-        ("event", lambda line: line.name),
-        ("fields", lambda line: fields_text(line.fields, lambda account: who_text(names, account))),
-    )
 
 
 @list_command
@@ -324,37 +218,4 @@ def _propose(title: str, change: Change, by: str, sending: Sending) -> int:
             return (await ledger.client.proposal(identifier=proposal)).statement.proposal.number
         raise TimedOut(f"the proposal was not final within {sending.timeout:g} s", hint="Repeat the command")
 
-    return _with_ledger(sending.directory, sending.node, by, work)
-
-
-def _with_ledger(directory: Path, node: str, member: str, work: Callable[[Ledger], Awaitable[_T]]) -> _T:
-    import trio
-
-    from p2pledger.client.access.connecting import connect
-
-    async def run() -> _T:
-        async with connect(directory, member=member, node=node) as ledger:
-            return await work(ledger)
-
-    return trio.run(run)
-
-
-async def _parse_arguments(ledger: Ledger, kind: str, method: str, words: list[str] | None) -> dict[str, Any]:
-    from p2pledger.client.api.code.application_results import find_method, signature_of
-    from p2pledger.primitives.applications.notation import arguments_from_words
-
-    line = find_method((await ledger.application()).methods, kind, method)
-    pairs = [word.partition("=") for word in words or ()]
-    try:
-        if not all(sign for _, sign, _ in pairs) or len({name for name, _, _ in pairs}) < len(pairs):
-            raise ValueError("write each one once, as NAME=VALUE")
-        return arguments_from_words(line, {name: value for name, _, value in pairs})
-    except ValueError as error:
-        raise InvalidInput(f"the arguments do not fit {signature_of(line)}", why=str(error), code="bad_call") from None
-
-
-async def _print_value(ledger: Ledger, value: object) -> None:
-    from p2pledger.primitives.applications.notation import value_text
-    from p2pledger.primitives.text.display import escape_invisible
-
-    print(escape_invisible(await ledger._display(lambda names: value_text(value, lambda each: who_text(names, each)))))
+    return with_ledger(sending.directory, sending.node, by, work)

@@ -209,6 +209,13 @@ def has_role(books: Books, account: bytes, role: Role) -> bool:
     return row is not None and role in roles_in_force(books, row)
 
 
+def roles_of(books: Books, account: bytes) -> tuple[str, ...]:
+    """Return the roles of the party that owns an account, in alphabetical order; none if it has no party."""
+    party = party_of(books, account)
+    row = None if party is None else books.row(Party, party)
+    return () if row is None else tuple(sorted(map(str, roles_in_force(books, row))))
+
+
 def powers_need_votes(books: Books) -> bool:
     """Return whether the parameter ``voted_powers`` is on."""
     row = books.row(ParameterRow, _VOTED_POWERS)

@@ -81,6 +81,7 @@ from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import REPEAT_REFUSALS, Surcharges
 from p2pledger.market.features.applications.rules import forget_results, open_caller_account
+from p2pledger.market.features.applications.trial_runs import run_trial
 from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead
 from p2pledger.market.features.drafts.rules import require_concerned, signed_before
@@ -101,11 +102,12 @@ from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
 from p2pledger.market.overview.amendments import PRESENT_TERMS
-from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_account
+from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_account, truncate_rule_name
 from p2pledger.market.steps import STEPS_PER_MS, STEPS_PER_WORK
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.applications.isolation import STACK_LEVELS, call_with_stack
 from p2pledger.primitives.applications.native_stack import call_with_native_stack
+from p2pledger.primitives.applications.workers import TrialFailed
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import MAX_GAS, Parameters
@@ -114,6 +116,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.drafts import ExecuteDraft
 from p2pledger.primitives.market.governance import CastVote, Propose, ReplaceNodeKey, WithdrawProposal
 from p2pledger.primitives.market.programs import gas_limit_of
@@ -352,7 +355,6 @@ def simulate(
     # Sooner or later a block has some left for it.
     budget = DueBudget(block.spec.parameters.due_per_block) if capacity_terms(version).block_work else None
     due_ms = next_work_ms(version, block)
-    faults = _Faults([], core_declines=True)  # A forecast cannot fork the chain.
     is_due = due_ms is not None and due_ms <= time_ms
     reads_total = spec.engine == "pos" and block.has(Gate.LAST_STAKE_STAYS)
     reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)
@@ -361,15 +363,34 @@ def simulate(
         own = replace(block, effort=WorkMeter())
         own.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
     if not is_due and not reads_total:
-        receipt, _, _, rule = _execute_one(version, signed, own, budget, faults)
+        receipt, rule = _simulate_one(version, own, signed, budget)
     else:
         with version.branch() as branch:
             if reads_total:
                 advance_total(branch, spec.parameters.difficulty_window)
             receipt, rule = _deferred(signed), ""
             if not is_due or not run_due(branch, block).defers_transactions or only_claims(branch, signed):
-                receipt, _, _, rule = _execute_one(branch, signed, own, budget, faults)
+                receipt, rule = _simulate_one(branch, own, signed, budget)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
+
+
+def _simulate_one(
+    state: Readable, block: BlockContext, signed: SignedTransaction, budget: DueBudget | None
+) -> tuple[Receipt, str]:
+    if not any(type(each) is CallApplication for each in signed.transaction.operations):
+        return _forecast(state, block, signed, budget)
+    try:
+        return run_trial(_forecast, state, block, signed, budget)
+    except TrialFailed as failure:
+        return Receipt(signed.id, int(Reason.APPLICATION_FAILED), WHOLE_TRANSACTION), truncate_rule_name(failure.name)
+
+
+def _forecast(
+    state: Readable, block: BlockContext, signed: SignedTransaction, budget: DueBudget | None
+) -> tuple[Receipt, str]:
+    faults = _Faults([], core_declines=True)  # A forecast cannot fork the chain.
+    receipt, _, _, rule = _execute_one(state, signed, block, budget, faults)
+    return receipt, rule
 
 
 def rehearse(
@@ -403,10 +424,18 @@ def rehearse(
     return results
 
 
-def try_transaction(version: core.Version, signed: SignedTransaction, block: BlockContext) -> tuple[Receipt, str]:
+def try_transaction(version: Readable, signed: SignedTransaction, block: BlockContext) -> tuple[Receipt, str]:
     """Return a transaction's receipt and refusing rule on this state. Unlike ``simulate``, it runs no tasks first."""
-    receipt, _, _, rule = _execute_one(version, signed, block, None, _Faults([], core_declines=True))
+    receipt, _, rule = try_transaction_with_books(version, signed, block)
     return receipt, rule
+
+
+def try_transaction_with_books(
+    state: Readable, signed: SignedTransaction, block: BlockContext
+) -> tuple[Receipt, Books | None, str]:
+    """Like ``try_transaction``, and also return the books with its changes, if it leaves a trace."""
+    receipt, books, _, rule = _execute_one(state, signed, block, None, _Faults([], core_declines=True))
+    return receipt, books, rule
 
 
 @dataclass(frozen=True, slots=True)
@@ -471,7 +500,7 @@ def _execute_one(
     books = Books(state)
     books.signed = signed
     if block.spec.application and block.spec.application.is_open:
-        open_caller_account(books, signed)
+        open_caller_account(books, signed, block)
     try:
         reason, at, rule = _validate_authority(books, signed, block)
     except Exception as error:

@@ -34,6 +34,7 @@ from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.rpc.failover import Failover
+from p2pledger.engine.server.application_workers import application_workers
 from p2pledger.engine.server.feed.feed_files import FeedReader
 from p2pledger.engine.server.hosting.children import claim_stdout
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore
@@ -236,7 +237,8 @@ def main() -> int:
     directory = Path(sys.argv[1])
     feed = FeedReader(directory, int(sys.argv[3])) if sys.argv[3:] else None
     try:
-        trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0, feed, priority)
+        with application_workers(load_genesis(directory).network_id):
+            trio.run(_run, directory, int(sys.argv[2]) if sys.argv[2:] else 0, feed, priority)
     except* core.StateUnreadable:
         StateStore(directory / INDEX_FOLDER / STATE_FOLDER).discard_checkpoint()
         _report(error="its copy of the state cannot be read, and is rebuilt", code="state_damaged")

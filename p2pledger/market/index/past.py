@@ -30,6 +30,7 @@ from p2pledger.market.features.retention.views import MAY_HAVE_RETIRED
 from p2pledger.market.features.settlement.rows import participants_of, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction
 from p2pledger.market.index import programs
+from p2pledger.market.index.application_events import find_event_height
 from p2pledger.market.index.executions import settled_fills
 from p2pledger.market.index.identifiers import past_identifiers
 from p2pledger.market.index.reader import IndexReader
@@ -45,6 +46,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode_trusted
+from p2pledger.primitives.responses.application_reads import EVENT_HEIGHT_VIEW
 from p2pledger.primitives.responses.executions import BookBars, BookTrades
 from p2pledger.primitives.responses.history import INDEX_FALLBACK_CODES, UNKNOWN_TRADING_ORDER, Moment
 from p2pledger.primitives.responses.identifiers import MAX_MATCHES, Identifiers
@@ -261,6 +263,11 @@ class Past:
         if name == "frozen_shares":
             read = Reading(self.index.at(height), self.block_context(height), scope.key, scope)
             return height, pack(frozen_shares(read, Fields(arguments, what=f"view {name}", count=2)))
+
+        if name == EVENT_HEIGHT_VIEW:
+            read = Reading(self.index.at(height), self.block_context(height), scope.key, scope)
+            number = Fields(arguments, what=f"view {name}", count=1).integer("number", least=1)
+            return height, pack(find_event_height(self.index, read, number))
 
         if name in programs.VIEWS:
             count, of_runs = programs.VIEWS[name]

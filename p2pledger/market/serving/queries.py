@@ -18,7 +18,7 @@ from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import rehearse, simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.accounts.markers import sees_marker
-from p2pledger.market.features.applications.views import QUERY_VIEW
+from p2pledger.market.features.applications.queries import QUERY_VIEWS
 from p2pledger.market.features.governance.rows import BylawRow
 from p2pledger.market.features.programs import trials
 from p2pledger.market.features.settlement.credit.views import check_trades
@@ -26,9 +26,11 @@ from p2pledger.market.holdings import queries as holding_queries
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview import views
+from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.guests import INVITED_QUERIES
 from p2pledger.market.reading.readers import Reader, is_private_row
 from p2pledger.market.rule import BlockContext
+from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -42,7 +44,9 @@ from p2pledger.primitives.market.programs import gas_limit_of
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.responses import queries as answers
+from p2pledger.primitives.responses.application_reads import SIMULATION_VIEW
 from p2pledger.primitives.responses.identifiers import UNGUESSABLE_DIGITS
+from p2pledger.primitives.responses.packing import pack
 
 _PAGE: Final = 1_000
 _MAX_VIEW_ARGUMENTS: Final = 16
@@ -307,6 +311,9 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
     block = BlockContext(
         height, state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version
     )
+    if name == SIMULATION_VIEW:
+        read = Reading(version, block, reader.key, reader)
+        return lambda: answers.ViewAnswer(height, root, pack(simulate_calls(read, arguments)))
     return lambda: answers.ViewAnswer(height, root, views.view(version, block, reader.key, name, arguments, reader))
 
 
@@ -357,7 +364,7 @@ def _runs_programs(query: Query, final: FinalState) -> bool:
     """Return whether answering a query may run a program on the ledger."""
     first = query.arguments[0] if query.arguments else None
     if query.kind == "view":
-        return first in trials.VIEWS or first == QUERY_VIEW
+        return first in (*trials.VIEWS, *QUERY_VIEWS, SIMULATION_VIEW)
     if query.kind != "simulate" or not isinstance(first, bytes):
         return False
     if final.genesis.application:

@@ -28,7 +28,7 @@ from p2pledger.market.conditions.applications import (
     schedule_upgrade,
     upgrade_phase,
 )
-from p2pledger.market.features.applications.context import last_event
+from p2pledger.market.features.applications.events import last_event
 from p2pledger.market.features.applications.invariants import broken_invariants
 from p2pledger.market.features.applications.rows import ApplicationEvent, ApplicationVersion, ScheduledCall
 from p2pledger.market.features.applications.running import bind_call

@@ -119,7 +119,7 @@ class Table(Generic[_KeyT, _RowT]):
         if len(prefix) > len(self._key_parts):
             raise ValueError(f"a key of the table {self.name} has only {len(self._key_parts)} parts")
         start = None if after is None else self.key(after)
-        rows = ctx.store.scan(*self._prefix(prefix), after=start, limit=limit, **{"reverse": True} if reverse else {})
+        rows = ctx.store.scan(*self._prefix(prefix), after=start, limit=limit, reverse=reverse)
         return (self.decode_entry(key, value) for key, value in rows)
 
     def decode_entry(self, key: tuple[Any, ...], value: object) -> tuple[_KeyT, _RowT]:

@@ -17,6 +17,8 @@ MAX_RESULT_BYTES: Final = 1_024
 """The limit on a transaction's result, and on the fields of an event."""
 MAX_QUERY_RESULT_BYTES: Final = 262_144
 MAX_PAYMENTS: Final = 8
+MAX_CALLS: Final = 64
+"""The limit on the calls in one transaction."""
 KEPT_EVENTS: Final = 100_000
 APPLICATION_ACCOUNT: Final = sha256(b"p2pledger application account").digest()
 """The account that holds an application's payments. No key controls it."""

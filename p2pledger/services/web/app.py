@@ -142,12 +142,12 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         document = with_methods(description, methods) if (methods := await methods_for(request)) else description
         return JSONResponse({**document, "servers": [{"url": request.scope["root_path"].removesuffix(API) or "/"}]})
 
-    async def stream(request: Request) -> Response:
+    async def stream(respond: Callable[..., Awaitable[Response]], request: Request) -> Response:
         client = reach.client_of(request.headers, request.client.host if request.client else "")
         token = token_of(request)
         if (height := await desk.answered_height()) and await live.mark() is None:
             await live.reach(height, 0)  # The account may be new, and "now" is after the last outcome.
-        return await live.stream(request, token, client)
+        return await respond(request, token, client)
 
     async def health(request: Request) -> Response:
         """Report the node's health. It needs no token, so it names no validator and no block."""
@@ -162,7 +162,8 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         return Response(signing.schemas_script(), media_type="text/javascript")
 
     resources = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
-    resources += [Route("/openapi.json", openapi), Route("/live", stream)]
+    resources += [Route("/openapi.json", openapi), Route("/live", partial(stream, live.stream))]
+    resources.append(Route("/application/live", partial(stream, live.stream_application)))
 
     async def problem(request: Request, error: Exception) -> Response:
         if isinstance(error, HTTPException) and error.status_code == 405:

@@ -1,4 +1,4 @@
-"""Blocks and account events as resumable Server-Sent Events.
+"""Blocks, account events and an application's events as resumable Server-Sent Events.
 
 An event's identifier is a position in the chain. A client that reconnects with ``Last-Event-ID`` gets every later event
 once, in order. Nothing is buffered for a slow client, since events come from the index. The event ``stale`` reports
@@ -11,11 +11,12 @@ the address that has most. So one client cannot shut others out, and many behind
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
 from starlette.requests import Request
@@ -23,11 +24,13 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from p2pledger.client.api.features.events import parse_cursor
+from p2pledger.market.features.applications.events import last_event
 from p2pledger.market.index.node_access import NO_LIMIT, AccessLimit
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import Position
 from p2pledger.primitives.schema.fields import Account
+from p2pledger.services.web.applications import application_events
 from p2pledger.services.web.chain import block_line
 from p2pledger.services.web.freshness import Watch
 from p2pledger.services.web.guests import guest_party
@@ -59,6 +62,7 @@ class _Subscription:
     guest: bytes = b""
 
 
+_PositionT = TypeVar("_PositionT")
 _Write: TypeAlias = Callable[[str], Awaitable[None]]
 
 
@@ -179,7 +183,39 @@ class Live:
         # Whoever loses the stream before its first event resumes from here, and not from a later "now".
         first = first or f"id: {position.height if after == 'now' else after.strip()}\n\n"
         place = self._guest_place(requested.guest) if requested.guest else self._place(client)
-        return _Stream(partial(self._follow, requested, first, position), place)
+        return _Stream(partial(self._follow, partial(self._page, requested), first, position), place)
+
+    async def stream_application(self, request: Request, token: Token | None, client: str = "") -> Response:
+        """Answer a request for a stream of the application's events. An event's identifier is its number."""
+        given = parameters_of(request)
+        for name in given.keys() - {"names", "after"}:
+            hint = "The parameters are names and after"
+            raise InvalidInput(f"there is no parameter {name[:80]!r}", hint=hint, code="unknown_field")
+        start = request.headers.get("last-event-id") or given.get("after", "now")
+        if not re.fullmatch("now|[0-9]{1,18}", start):
+            raise InvalidInput(f"{start[:80]!r} is not the number of an event", code="bad_cursor")
+
+        def read(after: int | None, limit: AccessLimit) -> tuple[str, int | None]:
+            with self._shelf.past() as past:
+                context = self._shelf.context_for(past, past.index.height, token, limit=limit)
+                newest = last_event(context.read.books)
+                page = application_events(
+                    context, 1 + (newest if after is None else after), 500, given.get("names", "")
+                )
+                if page.next_start - 1 > newest:
+                    what = f"there is no event {after:,}; the newest is {newest:,}"
+                    raise InvalidInput(what, hint="Try again, or ask another node", code="foreign_cursor")
+                parts = [_event("event", str(line.number), json_of(line, context)) for line in page.lines]
+            through = page.next_start - 1
+            is_silent = through != (page.lines[-1].number if page.lines else after)
+            return "".join(parts) + f"id: {through}\n\n" * is_silent, through
+
+        async def read_page(after: int | None) -> tuple[str, int | None]:
+            return await trio.to_thread.run_sync(read, after, await self.limit_of(token), limiter=self._limiter)
+
+        await self.mark()  # It finds out whether the rights in the index are current.
+        first, position = await read_page(None if start == "now" else int(start))
+        return _Stream(partial(self._follow, read_page, first, position), self._place(client))
 
     @contextmanager
     def _guest_place(self, party: bytes) -> Iterator[None]:
@@ -221,7 +257,13 @@ class Live:
                     if not own:
                         del self._streams[client]
 
-    async def _follow(self, requested: _Subscription, part: str, position: Position, write: _Write) -> None:
+    async def _follow(
+        self,
+        read_page: Callable[[_PositionT], Awaitable[tuple[str, _PositionT]]],
+        part: str,
+        position: _PositionT,
+        write: _Write,
+    ) -> None:
         await write(f"retry: 1000\n\n{part}")
         is_marked = False
         while not self._is_over:
@@ -230,7 +272,7 @@ class Live:
                 is_marked = mark is not None
                 await write(_event("current", "", {}) if mark is None else _event("stale", "", asdict(mark)))
             try:
-                part, position = await self._page(requested, position)
+                part, position = await read_page(position)
             except P2PLedgerError as error:
                 if error.code != "index_behind":
                     await write(_event("problem", "", asdict(problem_of(error))))

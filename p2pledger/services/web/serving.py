@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from p2pledger.engine import system
+from p2pledger.engine.server.application_workers import application_workers
 from p2pledger.engine.server.hosting.http_server import Reply, Traffic, serve_http
 from p2pledger.engine.server.observability.monitoring import Probe, Status, blocked_status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
@@ -73,6 +74,7 @@ async def serve(
     host, port = listener.getsockname()[:2]
     try:
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(_keep_workers, shelf.network_id)
             nursery.start_soon(live.run)
             nursery.start_soon(desk.run)
             for limit in app.limits:
@@ -82,6 +84,11 @@ async def serve(
             nursery.cancel_scope.cancel()
     finally:
         shelf.close()
+
+
+async def _keep_workers(network_id: bytes) -> None:
+    with application_workers(network_id):
+        await trio.sleep_forever()
 
 
 def refuse(error: P2PLedgerError) -> Reply:

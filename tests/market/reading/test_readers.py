@@ -287,6 +287,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "grant_vesting": (company.ISSUER, "EC-1", 0),
         "application_query": ("any", b""),  # applications/test_calls.py asks in a network that has one
         "application_events": (0,),
+        "application_query_by": (ALICE, "any", b""),
+        "application_event_selection": (0, ()),
         "application_wake_ups": (b"",),
         "income": (ALICE,),
         "outturns": (ALICE, b""),

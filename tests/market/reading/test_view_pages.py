@@ -56,7 +56,7 @@ SINGLE = {
     "one program, file or run; a trace has pages of its own (programs/test_views.py)": "program program_file "
     "program_read program_receipt program_simulation program_trace",
     "the application, one run, or 500 events after a number": "application application_events application_query "
-    "application_result application_status",
+    "application_query_by application_event_selection application_results application_result application_status",
     "one trade, the trades in the question, or at most 64 links": "cross_trade trade_votes ledger_links",
     "one vote with its count": "vote",
     "at most 128 uses of a key": "key_uses live_key_uses",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Generic, TypeVar, cast
 
 from p2pledger.client.api.outcomes import Outcome, Refused
@@ -17,7 +17,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.responses.applications import EventPage, MethodLine, QueryValue, WaitingCallPage
+from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES
+from p2pledger.primitives.responses.applications import EventLine, EventPage, MethodLine, QueryValue, WaitingCallPage
 
 _RecordT = TypeVar("_RecordT")
 
@@ -126,13 +127,23 @@ def events_of(page: EventPage, after: int) -> list[ApplicationEvent]:
     """Convert a page of events. Raises InvalidInput if it does not continue ``after``, unless that is 0."""
     if after and page.lines and page.lines[0].number != after + 1:
         what = f"the ledger no longer has the events from {after + 1:,} to {page.lines[0].number - 1:,}"
-        raise InvalidInput(what, hint="Read the state with a query, and go on from there", code="events_pruned")
-    return [
-        ApplicationEvent(
-            line.number, line.name, decode_result(line.fields), line.height, line.time_ms, line.transaction
-        )
-        for line in page.lines
-    ]
+        raise InvalidInput(what, hint="Use follow_application_events, which asks an index", code="events_pruned")
+    return list(map(event_of, page.lines))
+
+
+def event_of(line: EventLine) -> ApplicationEvent:
+    fields = decode_result(line.fields)
+    return ApplicationEvent(line.number, line.name, fields, line.height, line.time_ms, line.transaction)
+
+
+def event_names(names: object) -> tuple[str, ...]:
+    """Return the names of a filter, in which a record's class stands for its name. Raises InvalidInput ``usage``."""
+    listed = names if isinstance(names, Iterable) and not isinstance(names, str | type) else [None]
+    texts = [each.__name__ if isinstance(each, type) else each for each in listed]
+    is_valid = all(isinstance(each, str) and 0 < len(each.encode(errors="replace")) <= 64 for each in texts)
+    if not is_valid or len(texts) > MAX_EVENT_NAMES:
+        raise InvalidInput(f"names must be a list of at most {MAX_EVENT_NAMES} names of events", code="usage")
+    return tuple(map(str, texts))
 
 
 def wake_ups_of(page: WaitingCallPage) -> list[WakeUp]:

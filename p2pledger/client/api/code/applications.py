@@ -6,13 +6,15 @@ outdate them, so it reads them again before it reports that a call does not fit,
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
 
+from p2pledger.client.api.code.application_events import ApplicationEvents
+from p2pledger.client.api.code.application_past import PastStates
 from p2pledger.client.api.code.application_results import (
     ApplicationEvent,
     CallResult,
@@ -28,37 +30,73 @@ from p2pledger.client.api.code.application_results import (
     wake_ups_of,
 )
 from p2pledger.client.api.code.application_upgrades import wait_for_migration
+from p2pledger.client.api.code.composed_calls import (
+    CallSimulation,
+    decode_values,
+    refusal_among,
+    simulation_of,
+    with_only_value,
+    with_signers,
+)
 from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
-from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
+from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.views.applications import query_view
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
 from p2pledger.primitives.applications.calls import Call, ValueT
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine
+from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine, QueryValue
+from p2pledger.primitives.schema.schemas import Operation
 
+_T = TypeVar("_T")
+_SignedCalls: TypeAlias = Sequence[tuple[Call[Any], str | Keypair]]
 _POLL_S: Final = 0.05
 _MIGRATION_TIMEOUT_S: Final = 60.0
 
 
 async def fetch_call_value(client: Queries, outcome: Outcome, *, is_keyed: bool) -> Any:
     """Return the value of a successful call. Raises P2PLedgerError ``result_expired`` if the ledger has dropped it."""
+    answer = await _fetch_final(partial(client.application_result, is_keyed=is_keyed), outcome)
+    _require_kept(bool(answer.value), answer.kept_from_ms, outcome)
+    return decode_result(answer.value)
+
+
+async def fetch_call_values(client: Queries, outcome: Outcome, *, is_keyed: bool) -> list[Any]:
+    """Like ``fetch_call_value``, for all calls of a transaction."""
+    answer = await _fetch_final(partial(client.application_results, is_keyed=is_keyed), outcome)
+    _require_kept(bool(answer.values), answer.kept_from_ms, outcome)
+    return [decode_result(each) for each in answer.values or (b"",)]
+
+
+async def _fetch_final(fetch: Callable[[int, bytes], Awaitable[Viewed[_T]]], outcome: Outcome) -> _T:
+    """Return a view of a transaction from a state that has it."""
     while True:
         with allow_stale():  # A result never changes.
-            answer = await client.application_result(outcome.height, outcome.id, is_keyed=is_keyed)
+            answer = await fetch(outcome.height, outcome.id)
         if answer.height >= outcome.height:
-            break
+            return answer.statement
         await trio.sleep(_POLL_S)
-    if not answer.statement.value and outcome.time_ms < answer.statement.kept_from_ms:
+
+
+def _require_kept(is_found: bool, kept_from_ms: int, outcome: Outcome) -> None:
+    if not is_found and outcome.time_ms < kept_from_ms:
         what = f"the call has succeeded at height {outcome.height}, but the ledger no longer has its value"
         raise P2PLedgerError(what, hint="Do not repeat it; read the state with a query", code="result_expired")
-    return decode_result(answer.statement.value)
+
+
+def _require_signer(by: object) -> None:
+    if not isinstance(by, str | Keypair):
+        raise InvalidInput(f"by must be a name or a Keypair, not {type(by).__name__}", code="usage")
 
 
 async def fetch_wake_ups(client: Queries) -> list[WakeUp]:
@@ -79,6 +117,9 @@ class ApplicationCalls(LedgerBase):
 
     _known_methods: tuple[int, Sequence[MethodLine]] | None = None
     """The application's methods, and the client's ``times_restored`` when they were read."""
+    _past: PastStates | None = None
+    _last_place: tuple[int, int, Sequence[MethodLine]] | None = None
+    """``times_restored``, the height and the methods of the earlier state that was read last."""
 
     async def application(self) -> ApplicationInfo:
         """Return the application's versions and methods. Raises RequestFailed ``no_application``."""
@@ -96,13 +137,17 @@ class ApplicationCalls(LedgerBase):
         pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
+        at: str | int = "",
     ) -> ApplicationT:
         """Return a proxy with the transactions and queries of the application's class, which take no ``ctx``.
 
         ``await ledger.app(Tickets, by="alice").hold("A1")`` returns the method's value. The options are those of
         ``call``, for each transaction that is called through this proxy. It raises as ``call`` does.
+        Queries get ``by``, and read the earlier state ``at`` if that is given.
         """
-        proxy: ApplicationT = create_proxy(kind, self, is_async=True, by=by, pay=pay, once=once, timeout_s=timeout_s)
+        proxy: ApplicationT = create_proxy(
+            kind, self, is_async=True, by=by, at=at, pay=pay, once=once, timeout_s=timeout_s
+        )
         return proxy
 
     @checks_arguments
@@ -130,38 +175,114 @@ class ApplicationCalls(LedgerBase):
         Raises ``Rejected`` if the method rejects the call, ``Refused`` for any other refusal, InvalidInput ``bad_call``
         for wrong arguments, and NotFinalInTime if the call may still succeed.
         """
-        if not isinstance(by, str | Keypair):
-            raise InvalidInput(f"by must be a name or a Keypair, not {type(by).__name__}", code="usage")
-        call, until_s = complete_call(method, arguments, by, pay), trio.current_time() + timeout_s
-        fields: dict[str, FieldInput] = {
-            "by": by if isinstance(by, str) else account_of_key(by.public_key).hex(),
-            "method": call.method,
-            "arguments": await self._encode_arguments("transaction", call.method, call.arguments),
-            "payments": await self._payments(call.pay) or None,
-        }
-        if isinstance(by, str):
-            outcome = await self._execute([("call_application", fields)], once, timeout_s)
-        else:
-            operation, account = await self.operation("call_application", **fields), account_of_key(by.public_key)
-            outcome = await self.client.transact([operation], account, [by], once=once, timeout_s=timeout_s)
-        if not outcome.ok:
-            self._forget_methods_after(outcome.code)
-            if (left_s := await self._outwait_migration(outcome.code, until_s)) > 0:
-                return await self.call(method, by=by, pay=pay, once=once, timeout_s=left_s, **arguments)
-            raise refusal_of(outcome)
+        _require_signer(by)
+        call = complete_call(method, arguments, by, pay)
+        outcome = await self._send_calls([(call, by)], once, timeout_s)
         fetch = partial(fetch_call_value, self.client, outcome, is_keyed=bool(once))
         return CallResult(call.decode(await self._read_with_retry(fetch, timeout_s)), outcome)
 
     @checks_arguments
-    async def query(self, method: str | Call[ValueT], /, **arguments: object) -> QueryResult[ValueT]:
-        """Return the result of a ``@query`` of the application. It raises as ``call`` does."""
-        call = complete_call(method, arguments)
-        data = await self._encode_arguments("query", call.method, call.arguments)
-        answer = (await self._read_with_retry(partial(self.client.application_query, call.method, data))).statement
-        self._forget_methods_after(answer.code)
-        if await self._outwait_migration(answer.code, trio.current_time() + _MIGRATION_TIMEOUT_S) > 0:
-            return await self.query(method, **arguments)
-        return result_of_query(answer, call)
+    async def call_all(
+        self, calls: Sequence[Call[Any]], *, by: str | Keypair = "", once: str = NO_KEY, timeout_s: float = 60.0
+    ) -> CallResult[list[Any]]:
+        """Make up to 64 calls in one transaction, in order: all succeed, or none. The ``value`` lists their values.
+
+        ``by`` signs the calls that name no signer. Together they have the steps of one call. It raises as ``call``
+        does, and ``outcome.operation`` of a refusal is the index of the refused call.
+        """
+        pairs = with_signers(calls, by)
+        outcome = await self._send_calls(pairs, once, timeout_s)
+        fetch = partial(fetch_call_values, self.client, outcome, is_keyed=bool(once))
+        values = await self._read_with_retry(fetch, timeout_s)
+        return CallResult(decode_values(values, [call for call, _ in pairs]), outcome)
+
+    @checks_arguments
+    async def draft_calls(self, calls: Sequence[Call[Any]], *, by: str = "", once: str = NO_KEY) -> Draft:
+        """Like ``call_all``, but return an unsigned draft, for ``sign``, ``post`` or ``request_approval``.
+
+        It settles once, by whichever route.
+        """
+        operations = await self._build_calls(with_signers(calls, by))
+        return await self._read_with_retry(partial(build_ledger_draft, self, operations, once))
+
+    @checks_arguments
+    async def call_values(self, outcome: Outcome) -> list[Any]:
+        """Return the values of the calls in a recent transaction, such as a draft's. Raises ``Refused`` if it was.
+
+        Raises P2PLedgerError ``result_expired`` if the ledger has dropped them.
+        """
+        if not outcome.ok:
+            raise refusal_of(outcome)
+        return await self._read_with_retry(partial(fetch_call_values, self.client, outcome, is_keyed=False))
+
+    @checks_arguments
+    async def simulate_call(
+        self,
+        method: str | Call[ValueT],
+        /,
+        *,
+        by: str | Keypair,
+        pay: Mapping[str, str | int | Decimal] | None = None,
+        **arguments: object,
+    ) -> CallSimulation[ValueT]:
+        """Return the value, events and steps that a call would have now. Nothing is signed, paid or changed.
+
+        It raises as ``call`` does. A member of a closed network gets RequestFailed ``not_entitled``, unless it signs
+        for ``by`` and the method has ``simulate="caller"``.
+        """
+        _require_signer(by)
+        return with_only_value(await self.simulate_calls([complete_call(method, arguments, by, pay)], by=by))
+
+    @checks_arguments
+    async def simulate_calls(self, calls: Sequence[Call[Any]], *, by: str | Keypair = "") -> CallSimulation[list[Any]]:
+        """Like ``simulate_call``, for the transaction that ``call_all`` would send."""
+        pairs, until_s = with_signers(calls, by), trio.current_time() + _MIGRATION_TIMEOUT_S
+        key = by.public_key if isinstance(by, Keypair) else b""
+        while True:
+            operations = encode_operations(await self._build_calls(pairs))
+            fetch = partial(self.client.application_simulation, operations, time_ms=self._now_ms, key=key)
+            answer = (await self._read_with_retry(fetch)).statement
+            self._forget_methods_after(answer.code)
+            if await self._outwait_migration(answer.code, until_s) <= 0:
+                return simulation_of(answer, [call for call, _ in pairs])
+
+    @checks_arguments
+    async def query(
+        self, method: str | Call[ValueT], /, *, by: str | Keypair = "", _at: str | int = "", **arguments: object
+    ) -> QueryResult[ValueT]:
+        """Return the result of a ``@query`` of the application. It raises as ``call`` does.
+
+        ``by`` is its ``ctx.sender``; by default the party of this connection. ``_at`` selects an earlier state: a
+        height, such as that of a first page, a time, or the end of a date. That needs a node with an index.
+        """
+        call = complete_call(method, arguments, by)
+        signer = by or call.by
+        _require_signer(signer)
+        if isinstance(signer, Keypair):
+            sender = account_of_key(signer.public_key)
+        else:
+            sender = await self._resolve_party(signer) if signer else b""
+        if _at != "":
+            return result_of_query(await self._read_with_retry(partial(self._query_past, call, sender, _at)), call)
+        until_s = trio.current_time() + _MIGRATION_TIMEOUT_S
+        while True:
+            data = await self._encode_arguments("query", call.method, call.arguments)
+            fetch = partial(self.client.application_query, call.method, data, by=sender)
+            answer = (await self._read_with_retry(fetch)).statement
+            self._forget_methods_after(answer.code)
+            if await self._outwait_migration(answer.code, until_s) <= 0:
+                return result_of_query(answer, call)
+
+    def follow_application_events(
+        self, *, after: int = 0, names: Sequence[str | type] = (), until: int | str | None = None
+    ) -> ApplicationEvents:
+        """Return a stream of the events after the number ``after``, each once and in order. It waits for new ones.
+
+        ``names`` selects events by name or class. The stream ends at the number ``until``, or with ``"now"`` at the
+        newest event. It outlasts lost connections, and reads old events from an index. Raises InvalidInput
+        ``events_pruned`` rather than skip any.
+        """
+        return ApplicationEvents(self.client, after, names, until)
 
     @checks_arguments
     async def application_events(self, *, after: int = 0, wait_s: float = 0.0) -> list[ApplicationEvent]:
@@ -179,6 +300,53 @@ class ApplicationCalls(LedgerBase):
     async def application_wake_ups(self) -> list[WakeUp]:
         """Return the application's waiting wake-ups, by number."""
         return await self._read_with_retry(partial(fetch_wake_ups, self.client))
+
+    async def _send_calls(self, calls: _SignedCalls, once: str, timeout_s: float) -> Outcome:
+        """Send calls as one transaction, again after a migration, and return its success or raise its refusal."""
+        until_s, key = trio.current_time() + timeout_s, calls[0][1]
+        while True:
+            if isinstance(key, str):
+                outcome = await self._execute([await self._describe_call(*each) for each in calls], once, timeout_s)
+            else:
+                operations, account = await self._build_calls(calls), account_of_key(key.public_key)
+                outcome = await self.client.transact(operations, account, [key], once=once, timeout_s=timeout_s)
+            if outcome.ok:
+                return outcome
+            self._forget_methods_after(outcome.code)
+            if (timeout_s := await self._outwait_migration(outcome.code, until_s)) <= 0:
+                raise refusal_among(outcome, [call for call, _ in calls])
+
+    async def _describe_call(self, call: Call[Any], by: str | Keypair) -> tuple[str, dict[str, FieldInput]]:
+        """Return the name and the fields of a call's operation."""
+        return "call_application", {
+            "by": by if isinstance(by, str) else account_of_key(by.public_key).hex(),
+            "method": call.method,
+            "arguments": await self._encode_arguments("transaction", call.method, call.arguments),
+            "payments": await self._payments(call.pay) or None,
+        }
+
+    async def _build_calls(self, calls: _SignedCalls) -> list[Operation]:
+        plain = self._normalise_operations([await self._describe_call(*each) for each in calls])
+        return await self._read_with_retry(partial(self._build_operations, plain))
+
+    async def _query_past(self, call: Call[Any], sender: bytes, at: str | int) -> QueryValue:
+        height, methods = await self._read_past_methods(at)
+        data = await self._encode_for(find_method(methods, "query", call.method), call.arguments)
+        return await self._past_states.view(height, QueryValue, *query_view(call.method, data, sender))
+
+    async def _read_past_methods(self, at: str | int) -> tuple[int, Sequence[MethodLine]]:
+        """Return the height of an earlier state, and the methods of the version that was in force then."""
+        place = self._last_place
+        if place is None or place[:2] != (self.client.times_restored, at):
+            height = await self._past_states.resolve_height(at)
+            methods = (await self._past_states.view(height, ApplicationInfo, "application")).methods
+            place = self._last_place = self.client.times_restored, height, methods
+        return place[1:]
+
+    @property
+    def _past_states(self) -> PastStates:
+        self._past = self._past or PastStates(self.client)
+        return self._past
 
     async def _payments(self, pay: object) -> list[dict[str, str]]:
         async def convert(names: Names) -> list[dict[str, str]]:

@@ -16,6 +16,7 @@ from itertools import chain
 from p2pledger.client.api.drafting.drafts import operation_rows
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft, without_stamp
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.opening_holdings import find_opening_issue
@@ -201,6 +202,8 @@ def _implied_fields(instruct: Instruct) -> set[str]:
 def _legs_of(operation: Operation) -> Sequence[Leg | LegLine]:
     if isinstance(operation, Transfer):
         return [Leg(operation.source, operation.target, operation.asset, operation.amount)]
+    if isinstance(operation, CallApplication):
+        return [Leg(operation.by, APPLICATION_ACCOUNT, each.asset, each.amount) for each in operation.payments]
     return [each for each in getattr(operation, "legs", ()) if isinstance(each, Leg)]
 
 

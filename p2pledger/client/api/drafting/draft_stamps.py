@@ -18,7 +18,6 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.drafts import (
     DRAFT_OPERATIONS,
@@ -45,10 +44,10 @@ _NEW_DRAFT: Final = "Make a new draft"
 def _needs_stamp(operations: Sequence[Operation]) -> bool:
     """Return whether a draft could take effect twice, or be outdated by a reorganisation.
 
-    Answers to drafts and requests name their subject, and a call of the application has no second route. Votes,
-    claims of escrows and registrations count once, and some are recognised only if they stand alone.
+    Answers to drafts and requests name their subject. Votes, claims of escrows and registrations count once, and some
+    are recognised only if they stand alone.
     """
-    if any(isinstance(each, (*DRAFT_OPERATIONS, *APPROVAL_OPERATIONS, CallApplication)) for each in operations):
+    if any(isinstance(each, (*DRAFT_OPERATIONS, *APPROVAL_OPERATIONS)) for each in operations):
         return False
     return not all(each.is_urgent or isinstance(each, FulfilEscrow | Open | RegisterParty) for each in operations)
 

@@ -22,12 +22,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.engine.storage.files import write_output
+from p2pledger.primitives.applications.notation import call_text
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, StampDraft, encode_operations
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, PublishProgramFile
 from p2pledger.primitives.market.trading import EnterTradingOrder
@@ -309,6 +311,9 @@ def _display_fields(operation: Operation, names: Names) -> dict[str, Any]:
                 plain["price"] = "any, within the book's price limit"
             elif book.quoted_per > 1:
                 plain["price"] = f"{plain['price']} per {book.quoted_per:,}"
+    if isinstance(operation, CallApplication):
+        call = call_text(operation.method, operation.arguments, lambda account: names.name_of(account) or account.hex())
+        plain = {"by": plain["by"], "call": call, "payments": plain.get("payments", "")}
     if isinstance(operation, CallProgram | DeployProgram):
         code = (
             (operation.id, operation.bytecode)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.primitives.responses.application_reads import SIMULATION_VIEW, CallValues, EventSelection, SimulatedCalls
 from p2pledger.primitives.responses.applications import (
     ApplicationInfo,
     ApplicationStatus,
@@ -13,6 +16,11 @@ from p2pledger.primitives.responses.applications import (
     WaitingCallPage,
 )
 from p2pledger.primitives.schema.field_types import Digest
+
+
+def query_view(method: str, arguments: bytes, by: bytes) -> tuple[str, *tuple[str | bytes, ...]]:
+    """Return the name and the arguments of the view that runs a query, with or without a named caller."""
+    return ("application_query_by", by, method, arguments) if by else ("application_query", method, arguments)
 
 
 class ApplicationViews(Views):
@@ -25,9 +33,32 @@ class ApplicationViews(Views):
         return await self.view(ApplicationStatus, "application_status")
 
     @checks_arguments
-    async def application_query(self, method: str, arguments: bytes = b"") -> Viewed[QueryValue]:
-        """Return the encoded value of one of the application's queries, or its refusal."""
-        return await self.view(QueryValue, "application_query", method, arguments)
+    async def application_query(self, method: str, arguments: bytes = b"", *, by: bytes = b"") -> Viewed[QueryValue]:
+        """Return the encoded value of one of the application's queries, or its refusal. ``by`` is its caller."""
+        return await self.view(QueryValue, *query_view(method, arguments, by))
+
+    @checks_arguments
+    async def application_simulation(
+        self, operations: Sequence[bytes], *, time_ms: int = 0, key: bytes = b""
+    ) -> Viewed[SimulatedCalls]:
+        """Return the result that calls (canonical arrays) would have as one transaction in the next block.
+
+        ``time_ms`` is that block's time; a member of a closed network always gets the earliest. ``key`` is the public
+        key of a caller that may have no account yet.
+        """
+        return await self.view(SimulatedCalls, SIMULATION_VIEW, tuple(operations), time_ms, key)
+
+    @checks_arguments
+    async def application_results(
+        self, height: int, transaction: Digest, *, is_keyed: bool = False
+    ) -> Viewed[CallValues]:
+        """Like ``application_result``, for all calls of a transaction."""
+        return await self.view(CallValues, "application_results", height, transaction, int(is_keyed))
+
+    @checks_arguments
+    async def application_event_selection(self, *, after: int = 0, names: Sequence[str] = ()) -> Viewed[EventSelection]:
+        """Return up to 500 events with these names, or with any, among the 10,000 after a number."""
+        return await self.view(EventSelection, "application_event_selection", after, tuple(names))
 
     @checks_arguments
     async def application_result(

@@ -12,19 +12,21 @@ from functools import lru_cache
 from typing import Any, Final, NoReturn, TypeAlias, cast
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.descending import Page
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.parties import roles_of
 from p2pledger.market.containment import has_local_cause
+from p2pledger.market.features.applications.events import add_event
 from p2pledger.market.features.applications.rows import (
-    ApplicationEvent,
     ApplicationPayment,
-    LastEvent,
 )
 from p2pledger.market.features.applications.stored import (
     HEAD_BYTES,
     count_child_rows,
     read_value,
     scan_store,
+    scan_store_descending,
     write_value,
 )
 from p2pledger.market.features.applications.wake_ups import add_wake_up, remove_wake_up
@@ -47,7 +49,6 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import (
     APPLICATION_ACCOUNT,
-    KEPT_EVENTS,
     MAX_RESULT_BYTES,
     MAX_VALUE_BYTES,
     CallApplication,
@@ -57,7 +58,7 @@ from p2pledger.primitives.names import asset_id
 ROW_STEPS: Final = 100
 """The steps of a row, an event or a wake-up, and of each KiB in it."""
 PAYMENT_STEPS: Final = 20 * ROW_STEPS
-_LAST_EVENT_KEY: Final = LastEvent.key()
+_ROLES_STEPS: Final = 3 * ROW_STEPS
 _MAX_FLAT_ITEMS: Final = 16
 _PLAIN_TYPES: Final = frozenset({Account, bool, bytes, int, str, type(None)})
 _MISSING: Final[Any] = object()
@@ -131,17 +132,30 @@ class Store:
 
     @ledger_entry
     def scan(
-        self, *prefix: KeyPart, after: Key | None = None, limit: int | None = None
+        self, *prefix: KeyPart, after: Key | None = None, limit: int | None = None, reverse: bool = False
     ) -> Iterator[tuple[tuple[Any, ...], Any]]:
         """Yield (key, value) in ascending order, for the keys that begin with these parts and are above ``after``.
 
+        With ``reverse`` they descend, and are below ``after``; under rules version 9 only a query may use it.
         Each key is a tuple. The scan sees rows that are changed or deleted meanwhile, but no new ones.
         """
+        if type(reverse) is not bool:
+            raise TypeError("reverse must be a bool")
+        return self._open_scan(prefix, after, limit, reverse)
+
+    def _open_scan(
+        self, prefix: tuple[KeyPart, ...], after: Key | None, limit: int | None, reverse: bool
+    ) -> Iterator[tuple[tuple[Any, ...], Any]]:
         if limit is not None and (type(limit) is not int or limit < 0):
             raise ValueError("limit must be None, or an integer from 0")
         start = None if after is None else self._encode_key(after)
         encoded_prefix = encode_key(prefix, is_basic=self._is_basic)
+        if reverse:
+            return self._scan(scan_store_descending(self._books, encoded_prefix, start, self._pay_for_search), limit)
         return self._scan(scan_store(self._books, encoded_prefix, start), limit)
+
+    def _pay_for_search(self, page: Page) -> None:
+        self._meter.spend(ROW_STEPS + sum([len(row) for _, row in page]) // 512)
 
     def _scan(self, entries: _Entries, limit: int | None) -> Iterator[tuple[tuple[Any, ...], Any]]:
         self._meter.spend(ROW_STEPS)
@@ -194,6 +208,18 @@ class Store:
         return data
 
 
+class _ForwardStore(Store):
+    """The store of a run that may write, before ``Gate.ROLES_AND_REVERSE_SCANS``. It refuses even ``reverse=False``."""
+
+    __slots__ = ()
+
+    @ledger_entry
+    def scan(  # type: ignore[override]
+        self, *prefix: KeyPart, after: Key | None = None, limit: int | None = None
+    ) -> Iterator[tuple[tuple[Any, ...], Any]]:
+        return self._open_scan(prefix, after, limit, reverse=False)
+
+
 def encode_within(value: object, limit_bytes: int, what: str, meter: Meter | None) -> bytes:
     """Encode a value, or raise ValueError if it is too large. A version that is not metered gives no ``meter``."""
     if meter is not None and not _is_flat(value):  # The price of a row covers a few plain items.
@@ -242,10 +268,28 @@ class Context:
 
     @property
     def sender(self) -> Account:
-        """The account that has signed the call. Only a transaction has one."""
+        """The account that has signed the call, or the authenticated caller of a query."""
         if not self._sender:
-            raise TypeError("only a @transaction has a sender")
+            others = "" if self._may_write else ', or a @query(access="caller")'
+            raise TypeError(f"only a @transaction has a sender{others}")
         return bytes.__new__(Account, self._sender)
+
+    @property
+    @ledger_entry
+    def roles(self) -> tuple[str, ...]:
+        """The roles of the sender's party, such as ``bank`` or ``issuer``, in alphabetical order.
+
+        A key without a party has none. Under rules version 9 only a query may read them.
+        """
+        if self._may_write and not self._block.has(Gate.ROLES_AND_REVERSE_SCANS):
+            raise AttributeError("roles needs rules version 10")
+        sender = bytes(self.sender)
+        self._meter.spend(_ROLES_STEPS)
+        try:
+            return roles_of(self._books, sender)
+        except Exception as error:
+            _note(self._meter, error)
+            raise
 
     @property
     def time_ms(self) -> int:
@@ -421,10 +465,12 @@ def create_context(
 ) -> Context:
     """Return the context of one run. The public classes have no constructors, since these types are internal."""
     kind = Context if block.has(Gate.NUMBERED_WAKE_UPS) else _UnnumberedContext
-    context, store = object.__new__(kind), object.__new__(Store)
+    may_write = method.line.kind not in ("query", "invariant")
+    store_kind = _ForwardStore if may_write and not block.has(Gate.ROLES_AND_REVERSE_SCANS) else Store
+    context, store = object.__new__(kind), object.__new__(store_kind)
     context._books = store._books = books
     context._meter = store._meter = meter
-    context._may_write = store._may_write = method.line.kind not in ("query", "invariant")
+    context._may_write = store._may_write = may_write
     context._block, context._methods, context._method, context._sender = block, methods, method, sender
     context._payments = payments or {}
     context._unaccepted = dict(context._payments)
@@ -445,19 +491,3 @@ def move_payment(
     permissions.require(books, block, source, Transfer.code, asset=asset, amount=units)
     route, purpose = (source, FREE_SPOT, target, FREE_SPOT), Purpose(ApplicationPayment(method))
     move(books, block, Movement(asset, *route, units, Cause.OWNER, CallApplication.code, purpose))
-
-
-def last_event(books: Books) -> int:
-    """Return the number of the newest event, or 0."""
-    row = books.row(LastEvent, _LAST_EVENT_KEY)
-    return 0 if row is None else row.number
-
-
-def add_event(books: Books, block: BlockContext, name: str, fields: bytes) -> None:
-    """Write the next event, and delete the one that it displaces."""
-    number = last_event(books) + 1
-    event = ApplicationEvent(block.height, block.time_ms, books.signed.id if books.signed else b"", name, fields)
-    books.put(LastEvent, _LAST_EVENT_KEY, LastEvent(number))
-    books.put(ApplicationEvent, ApplicationEvent.key(number.to_bytes(8)), event)
-    if number > KEPT_EVENTS:
-        books.put(ApplicationEvent, ApplicationEvent.key((number - KEPT_EVENTS).to_bytes(8)), None)

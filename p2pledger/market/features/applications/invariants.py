@@ -8,7 +8,8 @@ from traceback import format_exception
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import is_migrating, upgrade_phase
 from p2pledger.market.conditions.wake_up_queue import QueuedWakeUp
-from p2pledger.market.features.applications.context import create_context, last_event
+from p2pledger.market.features.applications.context import create_context
+from p2pledger.market.features.applications.events import first_event, last_event
 from p2pledger.market.features.applications.rows import ApplicationEvent, SavedValue, ScheduledCall
 from p2pledger.market.features.applications.running import code_in_force
 from p2pledger.market.features.applications.wake_ups import last_wake_up, number_of
@@ -17,7 +18,6 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.interface import run_method
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.applications import KEPT_EVENTS
 
 
 def check_application(state: Readable) -> Iterator[str]:
@@ -25,7 +25,7 @@ def check_application(state: Readable) -> Iterator[str]:
     books = Books(state)
     newest = last_event(books)
     numbers = [int.from_bytes(key[1:9]) for key, _ in books.rows(ApplicationEvent)]
-    if numbers != list(range(max(0, newest - KEPT_EVENTS) + 1, newest + 1)):
+    if numbers != list(range(first_event(books), newest + 1)):
         yield f"the events are not the newest ones up to number {newest}"
     waiting = {key[1:33] for key, _ in books.rows(ScheduledCall)}
     if (count := sum(number_of(each) > 0 for each in waiting)) != last_wake_up(books).waiting:

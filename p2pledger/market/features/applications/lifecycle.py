@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
-from p2pledger.market.features.applications.context import add_event
+from p2pledger.market.features.applications.events import add_event
 from p2pledger.market.features.applications.rows import ApplicationVersion, ScheduledCall
 from p2pledger.market.features.applications.running import (
     CALL_STEPS,

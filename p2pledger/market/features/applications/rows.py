@@ -71,17 +71,21 @@ class ApplicationEvent(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LastEvent(PartRow):
-    """The number of the newest event. There is at most one such row."""
+    """The number of the newest event, and how many events the state has beyond its window. There is at most one."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 37
 
     number: int
+    excess: Annotated[int, since(10)] = 0
 
 
 @dataclass(frozen=True, slots=True)
 class CallResultRow(PartRow):
-    """The result of a recent call, unless it was None. It is keyed by height, in 8 bytes, and transaction."""
+    """The result of a recent call. It is keyed by height (8 bytes), transaction, and the call's place in that (1).
+
+    A transaction's only operation has no row if it has returned None.
+    """
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 38
@@ -92,7 +96,7 @@ class CallResultRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class KeyedResultRow(PartRow):
-    """Like ``CallResultRow``, for a call with an idempotency key. It is kept for the call's repeats."""
+    """Like ``CallResultRow``, but kept longer: for a call with an idempotency key, or of a draft or a request."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 39

@@ -13,13 +13,15 @@ from p2pledger.market.conditions.membership import is_member
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.features.applications.context import move_payment
 from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
-from p2pledger.market.features.applications.running import CALL_STEPS, bind_call, code_in_force, run
+from p2pledger.market.features.applications.running import CALL_STEPS, MethodFailed, bind_call, code_in_force, run
 from p2pledger.market.features.idempotency.rules import lifetime_ms
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_RESULT_BYTES, CallApplication
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_CALLS, MAX_RESULT_BYTES, CallApplication
+from p2pledger.primitives.market.approvals import ExecuteApproved
+from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
@@ -27,6 +29,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _RESULT_LIFETIME_MS: Final = 300_000
 _MAX_FORGOTTEN_BLOCKS: Final = 64
+_SHARED_STEPS: Final = "the calls of a transaction share one call's steps"
 
 
 class CallApplicationRule:
@@ -35,8 +38,9 @@ class CallApplicationRule:
     who may     a member, with any of its accounts (any party before rules version 10);
                 any key if the genesis says so
     signed by   by
-    needs       an application in the genesis; no other call in the transaction; arguments of the method's types; at
-                most one payment in each asset; a method that returns, and has accepted all payments
+    needs       an application in the genesis; at most 64 calls in the transaction (one before rules version 10);
+                arguments of the method's types; at most one payment in each asset; a method that returns, and has
+                accepted all payments
     changes     the payments move to the application's account; whatever the method does; its result is kept
     refuses     not_permitted, no_application, unknown_party, bad_call, application_rejected, application_failed,
                 application_migrating, block_full, and whatever refuses a transfer
@@ -46,20 +50,14 @@ class CallApplicationRule:
         yield operation.by
 
     def execute(self, books: Books, operation: CallApplication, block: BlockContext) -> None:
-        by, signed, entry = operation.by, books.signed, block.spec.application
+        by, signed = operation.by, books.signed
         permissions.require(books, block, by, operation.code)
         # A view that tries operations has no transaction, and must not run user code.
-        if entry is None or signed is None:
+        if block.spec.application is None or signed is None:
             raise Refused(Reason.NO_APPLICATION)
-        if (party := party_of(books, by)) is None and not entry.is_open:
-            raise Refused(Reason.UNKNOWN_PARTY)
-        if party and not entry.is_open and block.has(Gate.ONLY_MEMBERS_CALL) and not is_member(books, block, party):
-            raise Refused(Reason.NOT_PERMITTED, "only members may call this application")
-        if not block.steps.admit(party or by):
-            raise Refused(Reason.BLOCK_FULL)
-        calls = [each for each in signed.transaction.operations if type(each) is CallApplication]
-        if len(calls) != 1 or calls[0] is not operation:  # Its result and its work belong to the transaction.
-            raise Refused(Reason.BAD_CALL, "a transaction has at most one call")
+        party = require_caller(books, block, by)
+        if not books.call_steps:
+            _admit_calls(books, block, signed, operation, party)
         code = code_in_force(books, block)
         method, arguments = bind_call(code, "transaction", operation.method, operation.arguments)
         payments = {each.asset: each.amount for each in operation.payments}
@@ -67,25 +65,71 @@ class CallApplicationRule:
             raise Refused(Reason.BAD_CALL, "two payments are in the same asset")
         for asset, units in payments.items():
             move_payment(books, block, operation.method, by, APPLICATION_ACCOUNT, asset, units)
-        meter = Meter(CALL_STEPS)
+        # A version that is not metered has half of each limit.
+        meter = Meter(CALL_STEPS - sum(books.call_steps) * (2 if code.sealed is None else 1))
         try:
             value = run(books, block, code, method, arguments, meter, MAX_RESULT_BYTES, by, payments)
+        except MethodFailed:
+            if meter.left < 0 and books.call_steps:
+                raise Refused(Reason.APPLICATION_FAILED, _SHARED_STEPS) from None
+            raise
         finally:
             if block.has(Gate.METERED_APPLICATIONS):
-                block.steps.charge(party or by, meter.spent)
-        if value:
-            if signed.transaction.once:
-                key = KeyedResultRow.key(block.height.to_bytes(8), signed.id)
-                books.put(KeyedResultRow, key, KeyedResultRow(block.time_ms, value))
-            else:
-                key = CallResultRow.key(block.height.to_bytes(8), signed.id)
-                books.put(CallResultRow, key, CallResultRow(block.time_ms, value))
+                block.steps.charge(party, meter.spent)
+        _keep_result(books, block, signed, value)
+        books.call_steps += (meter.spent,)
 
 
-def open_caller_account(books: Books, signed: SignedTransaction) -> None:
-    """Where anyone may call, give a new key its account. Like all writes, it stays only if the call succeeds."""
-    payer, operations = signed.transaction.fee_payer, signed.transaction.operations
-    if len(operations) == 1 and type(operations[0]) is CallApplication and books.account(payer) is None:
+def require_caller(books: Books, block: BlockContext, account: bytes) -> bytes:
+    """Return the party of an account that may call the application, or the account itself if it has none."""
+    is_open, party = block.spec.anyone_may_call, party_of(books, account)
+    if party is None and not is_open:
+        raise Refused(Reason.UNKNOWN_PARTY)
+    if party and not is_open and block.has(Gate.ONLY_MEMBERS_CALL) and not is_member(books, block, party):
+        raise Refused(Reason.NOT_PERMITTED, "only members may call this application")
+    return party or account
+
+
+def _admit_calls(
+    books: Books, block: BlockContext, signed: SignedTransaction, first: CallApplication, party: bytes
+) -> None:
+    """Admit all calls of a transaction to the block at once. One by one, its own steps could defer it for ever."""
+    if not block.steps.admit(party):
+        raise Refused(Reason.BLOCK_FULL)
+    calls = [each for each in signed.transaction.operations if type(each) is CallApplication]
+    others = [each.by for each in calls[1:]]
+    if not calls or calls[0] is not first or (others and not block.has(Gate.COMPOSED_CALLS)):
+        raise Refused(Reason.BAD_CALL, "a transaction has at most one call")
+    if len(others) >= MAX_CALLS:
+        raise Refused(Reason.BAD_CALL, f"a transaction has at most {MAX_CALLS} calls")
+    if not all(block.steps.admit(party_of(books, each) or each) for each in others):
+        raise Refused(Reason.BLOCK_FULL)
+
+
+def _keep_result(books: Books, block: BlockContext, signed: SignedTransaction, value: bytes) -> None:
+    operations, is_composed = signed.transaction.operations, block.has(Gate.COMPOSED_CALLS)
+    if not value and not (is_composed and len(operations) > 1):
+        return
+    name = block.height.to_bytes(8), signed.id, len(books.call_steps).to_bytes(1)
+    is_routed = isinstance(operations[0], ExecuteApproved | ExecuteDraft) or isinstance(operations[-1], StampDraft)
+    if signed.transaction.once or (is_composed and is_routed):
+        books.put(KeyedResultRow, KeyedResultRow.key(*name), KeyedResultRow(block.time_ms, value))
+    else:
+        books.put(CallResultRow, CallResultRow.key(*name), CallResultRow(block.time_ms, value))
+
+
+def read_results(books: Books, height: int, transaction: bytes) -> tuple[bytes, ...]:
+    """Return the encoded values that the state has of a transaction's calls, in order."""
+    name = height.to_bytes(8), transaction
+    plain = [row.value for _, row in books.rows(CallResultRow, CallResultRow.prefix(*name))]
+    return tuple(plain or [row.value for _, row in books.rows(KeyedResultRow, KeyedResultRow.prefix(*name))])
+
+
+def open_caller_account(books: Books, signed: SignedTransaction, block: BlockContext) -> None:
+    """Where anyone may call, give a new key its account. Like all writes, it stays only if the calls succeed."""
+    payer, (first, *others) = signed.transaction.fee_payer, signed.transaction.operations
+    allowed = (CallApplication, StampDraft) if block.has(Gate.COMPOSED_CALLS) else ()
+    if type(first) is CallApplication and all(type(each) in allowed for each in others) and not books.account(payer):
         for key in signed.signers:
             if account_of_key(key) == payer:
                 books.put_account(payer, Account(Policy.of(key)))

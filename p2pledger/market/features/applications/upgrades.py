@@ -29,7 +29,7 @@ from p2pledger.market.conditions.applications import (
     require_application,
 )
 from p2pledger.market.features.applications import lifecycle
-from p2pledger.market.features.applications.context import add_event
+from p2pledger.market.features.applications.events import add_event
 from p2pledger.market.features.applications.rows import SavedValue, StoreRow
 from p2pledger.market.features.applications.running import HOOK_STEPS, QUERY_STEPS, require_types_of_rules, run
 from p2pledger.market.features.governance.rows import proposal_numbered, put_proposal

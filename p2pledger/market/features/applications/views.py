@@ -1,71 +1,59 @@
 """The views of an application.
 
-The ledger cannot tell whose data a row of the store is. So in a closed network, queries, events and wake-ups are only
+The ledger cannot tell whose data a row of the store is. So in a closed network, events and wake-ups are only
 for the readers of everything. A call's result is for whoever can name its transaction, like its receipt.
 """
 
 from __future__ import annotations
 
-from itertools import islice
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import (
-    APPLICATION_KEY,
     UPGRADE_KEY,
-    ApplicationRow,
     UpgradeRow,
     python_history,
     require_application,
 )
 from p2pledger.market.conditions.wake_up_queue import next_wake_up_ms
-from p2pledger.market.features.applications.context import last_event
+from p2pledger.market.features.applications.access import require_code, require_full_access, require_present
+from p2pledger.market.features.applications.events import first_event, last_event, read_events
 from p2pledger.market.features.applications.rows import (
-    ApplicationEvent,
     ApplicationPayment,
     ApplicationVersion,
     CallResultRow,
     KeyedResultRow,
     ScheduledCall,
 )
-from p2pledger.market.features.applications.rules import result_lifetime_ms
-from p2pledger.market.features.applications.running import QUERY_STEPS, MethodFailed, bind_call, code_in_force, run
-from p2pledger.market.features.applications.trial_runs import run_trial
+from p2pledger.market.features.applications.rules import read_results, result_lifetime_ms
 from p2pledger.market.features.applications.wake_ups import last_wake_up, number_of
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
-from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.applications.code import ApplicationCode
-from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.packages import Package, is_package
-from p2pledger.primitives.applications.workers import TrialFailed
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.errors import NodeStopped
-from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_QUERY_RESULT_BYTES, MAX_VALUE_BYTES
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
 from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES, CallValues, EventSelection
 from p2pledger.primitives.responses.applications import (
     ApplicationInfo,
     ApplicationStatus,
     CallValue,
-    EventLine,
     EventPage,
-    QueryValue,
     UpgradePhase,
     VersionLine,
     WaitingCallLine,
     WaitingCallPage,
 )
 
-QUERY_VIEW: Final = "application_query"
 EVENT_PAGE: Final = 500
 """The events in a page. Even the largest ones then fit a response."""
+_MAX_EXAMINED_EVENTS: Final = 10_000
 
 
 def application(read: Reading, fields: Fields) -> ApplicationInfo:
     """The network's application: its versions and its methods."""
-    code, entry = _require_code(read), read.block.spec.application
+    code, entry = require_code(read), read.block.spec.application
     assert entry is not None
     versions = [
         VersionLine(int.from_bytes(key[1:5]), row.name, row.digest, row.height)
@@ -79,7 +67,7 @@ def application(read: Reading, fields: Fields) -> ApplicationInfo:
 
 def application_status(read: Reading, fields: Fields) -> ApplicationStatus:
     """The application's newest upgrade, its versions of Python, its modules and its libraries."""
-    code, entry = _require_code(read), read.block.spec.application
+    code, entry = require_code(read), read.block.spec.application
     assert entry is not None
     accepted = require_application(read.books).next_digest
     unrecorded = UpgradeRow(accepted, phase=UpgradePhase.WAITING if accepted else UpgradePhase.NONE)
@@ -89,31 +77,6 @@ def application_status(read: Reading, fields: Fields) -> ApplicationStatus:
     reason = row.reason if read.scope.reads_all else row.public_reason
     queue = (last_wake_up(read.books).waiting, next_wake_up_ms(read.version) or 0) if read.scope.reads_all else (0, 0)
     return ApplicationStatus(row.phase, row.digest, row.rounds, reason, pythons, modules, code.requirements, *queue)
-
-
-def application_query(read: Reading, fields: Fields) -> QueryValue:
-    """The value of one of the application's queries."""
-    name, data = fields.text("method", most=64), fields.binary("arguments", most=MAX_VALUE_BYTES)
-    _require_full_access(read)
-    _require_code(read)
-    try:
-        code, text, value = run_trial(_run_query, read.books.state, read.block, name, data)
-    except TrialFailed as failure:
-        raise NoView("too_large", f"the query has failed: {failure}") from None
-    return QueryValue(code, text, value, read.block.height, read.block.time_ms)
-
-
-def _run_query(state: Readable, block: BlockContext, name: str, data: bytes) -> tuple[int, str, bytes]:
-    """Return a query's reason code, the text of its refusal, and its value."""
-    books = Books(state)
-    try:
-        code = code_in_force(books, block)
-        method, arguments = bind_call(code, "query", name, data)
-        return 0, "", run(books, block, code, method, arguments, Meter(QUERY_STEPS), MAX_QUERY_RESULT_BYTES)
-    except MethodFailed as failure:
-        return int(failure.reason), f"{failure.summary}: {failure.message}".removesuffix(": "), b""
-    except Refused as refusal:
-        return int(refusal.reason), refusal.rule, b""
 
 
 def application_result(read: Reading, fields: Fields) -> CallValue:
@@ -126,47 +89,48 @@ def application_result(read: Reading, fields: Fields) -> CallValue:
     return CallValue(b"" if row is None else row.value, max(0, kept_from_ms))
 
 
+def application_results(read: Reading, fields: Fields) -> CallValues:
+    """The values that the calls of a recent transaction have returned."""
+    values = read_results(read.books, fields.integer("height"), fields.binary("transaction", 32))
+    lifetime_ms = result_lifetime_ms(read.books, read.block, is_keyed=bool(fields.integer("is_keyed", most=1)))
+    return CallValues(values, max(0, read.block.time_ms - lifetime_ms))
+
+
 def application_events(read: Reading, fields: Fields) -> EventPage:
     """A page of the application's events after a number, as far as the ledger still has them."""
     after = fields.integer("after_number")
-    _require_full_access(read)
-    _require_application(read)
-    rows = read.books.rows(ApplicationEvent, after=ApplicationEvent.key(after.to_bytes(8)))
-    lines = [
-        EventLine(int.from_bytes(key[1:9]), row.height, row.time_ms, row.transaction, row.name, row.fields)
-        for key, row in islice(rows, EVENT_PAGE)
-    ]
-    return EventPage(tuple(lines), last_event(read.books))
+    require_full_access(read)
+    require_present(read)
+    return EventPage(tuple(read_events(read.books, after, EVENT_PAGE)), last_event(read.books))
+
+
+def application_event_selection(read: Reading, fields: Fields) -> EventSelection:
+    """Up to 500 events with given names, or with any, among the 10,000 after a number."""
+    after, names = fields.integer("after_number"), fields.array("names", most=MAX_EVENT_NAMES)
+    if any(type(each) is not str for each in names):
+        raise NoView("bad_arguments", "the names of events must be texts")
+    require_full_access(read)
+    require_present(read)
+    first, through, lines = first_event(read.books), after, []
+    for line in read_events(read.books, after, _MAX_EXAMINED_EVENTS) if first <= after + 1 else ():
+        through = line.number
+        if not names or line.name in names:
+            lines.append(line)
+            if len(lines) == EVENT_PAGE:
+                break
+    return EventSelection(tuple(lines), through, first, last_event(read.books))
 
 
 def application_wake_ups(read: Reading, fields: Fields) -> WaitingCallPage:
     """A page of the application's waiting wake-ups, by number."""
     after = cursor_of(fields)[:32]
-    _require_full_access(read)
-    _require_application(read)
+    require_full_access(read)
+    require_present(read)
     rows = read.books.rows(ScheduledCall, after=ScheduledCall.key(after))
     lines = (
         WaitingCallLine(key[1:33], number_of(key[1:33]), row.time_ms, row.method, row.arguments) for key, row in rows
     )
     return WaitingCallPage(*page_of(lines, lambda line: line.reference, after))
-
-
-def _require_full_access(read: Reading) -> None:
-    if not read.scope.reads_all:
-        raise read.scope.refusal("the application's state")
-
-
-def _require_application(read: Reading) -> None:
-    if read.books.row(ApplicationRow, APPLICATION_KEY) is None:
-        raise NoView("no_application", "this network's genesis names no application")
-
-
-def _require_code(read: Reading) -> ApplicationCode:
-    _require_application(read)
-    try:
-        return code_in_force(read.books, read.block, runs_method=False)
-    except NodeStopped as missing:
-        raise NoView(missing.code, missing.what) from None
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:

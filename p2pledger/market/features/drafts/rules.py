@@ -273,7 +273,7 @@ def decode_drafted(
         raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
     if any(isinstance(one, APPROVAL_OPERATIONS) for one in operations):
         raise Refused(Reason.BAD_DRAFT, "a draft cannot be about approvals")
-    if any(isinstance(one, CallApplication) for one in operations):
+    if not block.has(Gate.COMPOSED_CALLS) and any(isinstance(one, CallApplication) for one in operations):
         raise Refused(Reason.BAD_DRAFT, "a draft or a request cannot call the application")
     return operations
 

@@ -11,8 +11,6 @@ from p2pledger.engine.directory.applications import install_applications
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
-from p2pledger.primitives.market.approvals import AddApprovalStep, RequestApproval, step_digest
-from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.reasons import Reason
 from p2pledger.validation import Chain, Sandbox
 from tests.market.features.applications.probe import CASH, Probe
@@ -126,17 +124,6 @@ def test_the_limit_on_recursion_does_not_depend_on_the_stack(sandbox, frames):
 def test_a_method_can_handle_a_stack_that_a_library_exhausts(sandbox):
     for text in "[", "[" * 30_000:
         assert rejection(sandbox.call, "parse", by="alice", text=text)[0] == "malformed"
-
-
-def test_a_draft_or_an_approval_request_cannot_hold_a_call(sandbox):
-    held = encode_operations([sandbox.operation("call_application", by="alice", method="look")])
-    alice, salt, expires_ms = sandbox.account("alice"), bytes(16), sandbox.time_ms + 10**6
-    request = RequestApproval(alice, salt, step_digest(salt, held, bytes(32)), 1, expires_ms)
-    step = AddApprovalStep(request.id, alice, salt, held, bytes(32))
-    for operations in [PostDraft(alice, salt, held, expires_ms)], [request, step]:
-        result = sandbox.execute(sandbox.build([sandbox.sign(operations, "alice")]))
-        assert result.receipts()[0].code == Reason.BAD_DRAFT
-        assert result.rules[0] == "a draft or a request cannot call the application"
 
 
 def test_a_broken_invariant_is_named(sandbox):

@@ -7,20 +7,26 @@ from typing import NamedTuple
 
 import pytest
 
-from p2pledger.application import Account, Application, Context, Reject, scheduled, transaction
+from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction
 from p2pledger.engine.directory.applications import allow_applications, genesis_entry, read_application
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
+from p2pledger.market.overview.views import response_of
+from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import BlockContext
+from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.primitives.applications.values import decode_value, encode_value
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
+from p2pledger.primitives.market.approvals import AddApprovalStep, ExecuteApproved, RequestApproval, step_digest
+from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, StampDraft, encode_operations
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
-from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account
+from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account, key
 from tests.market.walk.stage import LEAST_FEE, Stage, found, genesis
 
 CALLERS = "alice", "bob", "carol"
@@ -284,3 +290,140 @@ def test_payments_are_conserved_and_a_refused_call_costs_only_its_fee(seed):
         step()
     market.stage.add_up()
     assert market.seen.keys() == {"paid", "frozen", "refused", "deferred"}
+
+
+class Custody(Application):
+    """Members deposit and withdraw shares. Each has a private journal, which also names its roles."""
+
+    @transaction(simulate="caller")
+    def move(self, ctx: Context, units: int) -> int:
+        journal = ctx.store.scan(ctx.sender, reverse=True, limit=1)
+        (_, line), held = next(journal, ((None, 0), 0))
+        if held + units < 0:
+            raise Reject("overdrawn")
+        ctx.accept(SHARE_NAME, max(0, units))
+        ctx.pay(ctx.sender, SHARE_NAME, max(0, -units))
+        ctx.store[ctx.sender, line + 1] = held + units
+        ctx.emit("in" if units > 0 else "out", units=abs(units), roles=ctx.roles)
+        return held + units
+
+    @query(access="caller")
+    def journal(self, ctx: Context, before: int) -> list[int]:
+        return [held for _, held in ctx.store.scan(ctx.sender, reverse=True, after=(ctx.sender, before), limit=7)]
+
+
+class Desk(Market):
+    """The back office's own journals, and the transactions that it has sent by each route."""
+
+    application = Custody
+
+    def __init__(self, seed):
+        super().__init__(seed)
+        self.journals, self.events, self.past, self.settled = {name: [] for name in CALLERS}, [], [], []
+
+    def reading(self, name="alice"):
+        stage = self.stage
+        block = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
+        return Reading(stage.books.state, block, key(name).public_key)
+
+    def draw_moves(self, callers):
+        moves = [(self.chance.choice(callers), self.chance.choice((40, 40, 15, -10, -30))) for _ in range(4)]
+        moves = moves[: self.chance.randint(1, 4)]
+        calls = [
+            CallApplication(account(by), "move", encode_value({"units": n}), (CallPayment(SHARE, n),) * (n > 0))
+            for by, n in moves
+        ]
+        return moves, calls
+
+    def route(self, drafted, by):
+        """Return the operations of a draft as a file, a posting or an approved step."""
+        salt, held, until_ms = self.chance.randbytes(16), encode_operations(drafted), self.stage.now_ms + 90_000_000
+        kind = self.chance.choice(("file", "posting", "request"))
+        if kind == "posting":
+            self.do(post := PostDraft(account(by), salt, held, until_ms), by)
+            return kind, [ExecuteDraft(post.id, account(by)), *drafted]
+        if kind == "request":
+            request = RequestApproval(account(by), salt, step_digest(salt, held, bytes(32)), 1, until_ms)
+            self.do([request, AddApprovalStep(request.id, account(by), salt, held, bytes(32))], by)
+            return kind, [ExecuteApproved(request.id, account(by), 1, (key(by).public_key,)), *drafted]
+        return kind, drafted
+
+    def compose(self):
+        moves, calls = self.draw_moves(self.chance.sample(CALLERS, self.chance.choice((1, 1, 2))))
+        signers, kind, operations = list(dict.fromkeys(by for by, _ in moves)), "direct", calls
+        drafted = [*calls, StampDraft(self.chance.randbytes(16), self.stage.now_ms)]
+        if self.chance.randrange(3):
+            kind, operations = self.route(drafted, signers[0])
+        held, values = {name: (journal or [0])[-1] for name, journal in self.journals.items()}, []
+        for by, units in moves:
+            held[by] += units
+            values.append(held[by])
+        shares, money = self.holdings(SHARE), self.stage.books.native_balance(account(signers[0]))
+        predicted = simulate_calls(self.reading(), (encode_operations(calls), 0, b""))
+        receipt = self.send(operations, *signers)
+        assert predicted.code == receipt.code
+        if min(values) < 0 or any(by in self.freezes and units > 0 for by, units in moves):
+            assert not receipt.succeeded
+        elif not self.freezes:
+            assert receipt.succeeded, receipt.reason
+        if receipt.succeeded:
+            found = response_of(self.reading(), "application_results", (self.stage.height, receipt.id, 0)).values
+            assert list(map(decode_value, found)) == list(map(decode_value, predicted.values)) == values
+            emitted = [("in" if n > 0 else "out", {"units": abs(n), "roles": sorted(ROLES[by])}) for by, n in moves]
+            assert [(each.name, decode_value(each.fields)) for each in predicted.events] == emitted
+            self.events += emitted
+            self.settled += [(drafted, signers)] * (kind != "direct")
+            for (by, units), value in zip(moves, values, strict=True):
+                self.journals[by].append(value)
+                shares[by] -= units
+                shares["vault"] += units
+        assert self.holdings(SHARE) == shares
+        assert self.stage.books.native_balance(account(signers[0])) == money - LEAST_FEE * len(operations)
+        self.seen[kind if receipt.succeeded else "refused"] += 1
+        self.past.append((self.reading(), {name: list(each) for name, each in self.journals.items()}))
+
+    def repeat(self):
+        if self.settled:
+            (drafted, signers), shares = self.chance.choice(self.settled), self.holdings(SHARE)
+            assert not self.send(drafted, *signers).succeeded
+            assert self.holdings(SHARE) == shares
+            self.seen["repeat"] += 1
+
+    def outdate(self):
+        """A deposit that was drafted before a split counts the former shares."""
+        by = self.chance.choice(CALLERS)
+        deposit = CallApplication(account(by), "move", encode_value({"units": 1}), (CallPayment(SHARE, 1),))
+        drafted = [deposit, StampDraft(self.chance.randbytes(16), self.stage.now_ms)]
+        self.split()
+        assert self.send(drafted, by).reason is Reason.DRAFT_ENDED or self.freezes
+
+    def read(self):
+        """Page through a journal as it was at some height, and follow the events of one name."""
+        (reading, journals), by = self.chance.choice(self.past), self.chance.choice(CALLERS)
+        lines, before = [], len(journals[by]) + 1
+        while before > 1:
+            arguments = account(by), "journal", encode_value({"before": before})
+            lines += decode_value(response_of(reading, "application_query_by", arguments).value)
+            before -= 7
+        assert lines == journals[by][::-1]
+        after, name = self.chance.randint(0, len(self.events)), self.chance.choice(("in", "out"))
+        page = response_of(self.reading(), "application_event_selection", (after, (name,)))
+        expected = [
+            (number, each[1]) for number, each in enumerate(self.events, 1) if number > after and each[0] == name
+        ]
+        assert [(each.number, decode_value(each.fields)) for each in page.lines] == expected
+
+
+@pytest.mark.quick_cases("0")
+@pytest.mark.parametrize("seed", range(4))
+def test_composed_calls_settle_once_as_simulated_and_are_read_at_any_height(seed):
+    desk = Desk(seed)
+    steps = [desk.compose] * 70 + [desk.read] * 20 + [desk.repeat] * 10 + [desk.freeze_or_release] * 8
+    steps += [desk.dividend, desk.outdate]
+    desk.chance.shuffle(steps)
+    for number, step in enumerate([desk.compose, *steps]):
+        step()
+        while desk.freezes and number % 10 == 0:
+            desk.freeze_or_release()
+    desk.stage.add_up()
+    assert desk.seen.keys() == {"direct", "file", "posting", "request", "refused", "repeat"}
