@@ -40,12 +40,14 @@ class Table(Generic[_KeyT, _RowT]):
     The classes in a row must be frozen. A key or a row that does not fit raises ValueError, also when it is read.
     """
 
-    __slots__ = ("_key_parts", "_only_part", "_row", "name")
+    __slots__ = ("_exact_key", "_key_parts", "_only_part", "_row", "name")
 
     name: str
     """The first part of its keys in the store."""
     _key_parts: tuple[ValueType, ...]
     _only_part: ValueType | None
+    _exact_key: type | None
+    """The class of the keys that need no conversion. Testing for it saves a call."""
     _row: ValueType
 
     def __init__(self, name: str) -> None:
@@ -58,8 +60,8 @@ class Table(Generic[_KeyT, _RowT]):
 
     def key(self, key: _KeyT) -> tuple[KeyPart, ...]:
         """Return the key in the store, as ``LightClient.application_value`` takes it."""
-        if (only := self._only_part) is not None:
-            return (self.name, key) if type(key) is only.exact else self._prefix((key,))  # type: ignore[return-value]
+        if self._only_part is not None:
+            return (self.name, key) if type(key) is self._exact_key else self._prefix((key,))  # type: ignore[return-value]
         if not isinstance(key, tuple) or len(key) != len(self._key_parts):
             raise ValueError(f"a key of the table {self.name} must be a tuple of {len(self._key_parts)} parts")
         return self._prefix(key)
@@ -87,7 +89,7 @@ class Table(Generic[_KeyT, _RowT]):
     def get(self, ctx: Context, key: _KeyT, default: _DefaultT) -> _RowT | _DefaultT: ...
     def get(self, ctx: Context, key: _KeyT, default: Any = None) -> Any:
         """Return the row under a key, or ``default`` if there is none."""
-        value = ctx.store.get(self.key(key))
+        value = ctx.store.get((self.name, key) if type(key) is self._exact_key else self.key(key))
         return default if value is None else self.decode(value)
 
     def has(self, ctx: Context, key: _KeyT) -> bool:
@@ -140,7 +142,7 @@ class _TableOfTypes(GenericAlias):
             raise TypeError('write Table[Key, Row]("name")')
         key, row = map(type_of, self.__args__)
         table: Table[Any, Any] = object.__new__(Table)
-        table.name, table._row = name, row
+        table.name, table._row, table._exact_key = name, row, key.exact
         table._key_parts, table._only_part = (tuple(key.parts), None) if isinstance(key, TupleType) else ((key,), key)
         if not all(map(is_scalar, table._key_parts)):
             raise TypeError(f"the key of the table {name} must be a scalar, or a tuple of scalars")

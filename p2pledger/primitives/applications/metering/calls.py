@@ -167,6 +167,8 @@ def guard_call(function: Any) -> Any:
     """Return the function that the application calls in place of this one."""
     if type(function) in _PYTHON_FUNCTIONS and f"{function.__module__}"[:10] in _SELF_METERED:
         return function  # This most frequent case calls no C, which is slow while a method runs in Python 3.11.
+    if type(function) is type and function.__base__ is object and f"{function.__module__}"[:10] in _SELF_METERED:
+        return functools.partial(_construct, function) if is_model(function) else function  # Most dataclasses.
     if isinstance(function, type) and function.__init__ is Random.__init__:  # type: ignore[misc]
         receiver, name = None, "random.Random"
     elif _counts_itself(function):
