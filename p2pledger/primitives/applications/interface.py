@@ -10,7 +10,6 @@ from types import MappingProxyType, ModuleType
 from typing import Any, ClassVar, Concatenate, Final, Literal, NoReturn, ParamSpec, Protocol, TypeVar, cast, overload
 
 from p2pledger.primitives.applications.annotations import is_basic, record_types_in, type_of
-from p2pledger.primitives.applications.calls import Call as Call
 from p2pledger.primitives.applications.calls import (
     Preparer,
     PublicMethod,
