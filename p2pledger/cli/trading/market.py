@@ -360,7 +360,7 @@ def send_operation(
         SideDefaults,
         names_booking,
         parse_with_defaults,
-        warn_of_rivals,
+        require_no_rival_side,
     )
     from p2pledger.client.api.preparing.zones import with_offsets
     from p2pledger.client.api.sending.idempotency import content_digest, request_digest
@@ -405,7 +405,7 @@ def send_operation(
             operations += await for_other_registers(client, first, texts, parse_other)
         operations = await with_confirmed_terms(client, operations, [texts] * len(operations))
         operations = await with_expected_terms(client, operations, is_draft=for_approval or draft is not None)
-        await warn_of_rivals(client, operations, warn)
+        await require_no_rival_side(client, operations, warn)
         return operations, names
 
     async def build(client: Client) -> list[list[Operation]]:

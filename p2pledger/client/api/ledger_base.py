@@ -36,7 +36,7 @@ from p2pledger.client.api.preparing.own_sides import (
     SideDefaults,
     names_booking,
     parse_with_defaults,
-    warn_of_rivals,
+    require_no_rival_side,
 )
 from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.preparing.places import require_one_place
@@ -394,7 +394,7 @@ class LedgerBase:
             if is_signed:  # What it refers to may be gone since: nobody can say who signs it now.
                 return PreparedCall(made)
             await confirm_upgrades(self.client, made)
-            await warn_of_rivals(self.client, made)
+            await require_no_rival_side(self.client, made)
             named = named_signers(made, self._resolver.understood_rules)
             accounts = named or await _fetch_required_signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)
@@ -439,7 +439,7 @@ class LedgerBase:
 
     async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
         made = await self._resolver.run(partial(self._build_in_order, plain), _account_texts(plain))
-        await warn_of_rivals(self.client, made)
+        await require_no_rival_side(self.client, made)
         return made
 
     async def operation(self, name: str, /, **fields: FieldInput) -> Operation:

@@ -35,7 +35,7 @@ from p2pledger.client.api.preparing.own_sides import (
     PLAIN_TRADE,
     WITH_MARKET_DEFAULTS,
     SideDefaults,
-    warn_of_rivals,
+    require_no_rival_side,
     with_leg_count,
 )
 from p2pledger.client.api.preparing.prefixes import is_full_id
@@ -203,7 +203,9 @@ class FastPath:
                 await self._find_keys(built, lookups)
                 if reads_fee and built:
                     await self._client.least_fee()
-                await warn_of_rivals(self._client, [operation for call in built for operation in call.operations])
+                await require_no_rival_side(
+                    self._client, [operation for call in built for operation in call.operations]
+                )
             is_sound = not marks
         except ConnectionLost:
             raise

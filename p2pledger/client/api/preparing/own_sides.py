@@ -228,10 +228,13 @@ async def correction_if_rejected(client: Client, side: Instruct) -> CorrectInstr
     return with_guard(correction, corrected_terms(old.reference, old.trade_day, old.settle_day, old.calendar, old.legs))
 
 
-async def warn_of_rivals(
+async def require_no_rival_side(
     client: Queries, operations: Sequence[Operation], warn: Callable[[str], object] | None = None
 ) -> None:
-    """Warn of each affirmation that may double a trade, since the ledger cannot refuse all. The default is to log."""
+    """Raise InvalidInput ``ambiguous_affirmation`` for an affirmation that may double a trade.
+
+    The ledger itself guards a side with an own reference. Then ``warn`` or the log only gets the rival's name.
+    """
     if not any(type(each).__name__ == "Affirm" for each in operations):  # Plain transfers load no market schemas.
         return
     from p2pledger.primitives.market.instructions import Affirm, Instruct
@@ -240,7 +243,12 @@ async def warn_of_rivals(
     affirmed = {(x.instruction, x.account) for x in operations if isinstance(x, Affirm) and not x.separate}
     requested = tuple({key for key, _ in affirmed} - {x.id for x in operations if isinstance(x, Instruct)})
     for at in range(0, len(requested), _RIVALS_AT_ONCE):
-        with suppress(RequestFailed):  # A missing warning must not stop the call.
+        with suppress(RequestFailed):  # Somebody who may not read the sides can still write a draft for their firm.
             for line in (await client.view(Rivals, "rivals", requested[at : at + _RIVALS_AT_ONCE])).statement.lines:
-                if (line.reference, line.account) in affirmed:
-                    (warn or logging.getLogger("p2pledger").warning)(escape_invisible(line.sentence))
+                if (line.reference, line.account) not in affirmed:
+                    continue
+                sentence = escape_invisible(line.sentence)
+                if not (await client.instruction_terms(line.reference)).statement.own_reference:
+                    hint = "If it is that trade, affirm it with your own reference. If it is another, give --separate"
+                    raise InvalidInput(sentence, hint=hint, code="ambiguous_affirmation")
+                (warn or logging.getLogger("p2pledger").warning)(sentence)

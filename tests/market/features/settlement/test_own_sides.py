@@ -335,6 +335,15 @@ def test_rivals_are_named_unless_the_ledger_pairs_them():
     assert [x.reference for x in found if "your B;" in x.sentence] == [unlike.id, turned.id]
 
 
+def test_a_rival_that_the_affirmation_replaces_is_not_named():
+    world = founded()
+    enter(world, "bob", "", reference="T")
+    theirs = enter(world, "alice", "", 9, 123, reference="T")
+    assert not seen(world, Rivals, "rivals", (theirs.id,)).lines
+    world.do(affirm(theirs, "bob"), "bob")
+    assert delivered(world) == 9
+
+
 def test_the_core_reads_a_calendar_with_cash_tolerances():
     world = founded()
     world.do(replace(calendar("X"), cash_tolerances=(CashTolerance(CASH, 1),)), "operator")

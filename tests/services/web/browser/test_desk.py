@@ -88,7 +88,7 @@ def office(driver, tmp_path):
         ledger, first_tab = cluster.ledger(), driver.current_window_handle
         assert all(each.check() for each in ledger.each_of(steps))
         names = [{"key": each.hex(), "name": name.title()} for name, each in KEYS.items()]
-        with accept_risk("unchecked-key,lockout"):
+        with accept_risk("lockout,remaining-key"):
             done = ledger.do(
                 "set_policy",
                 account=US,
@@ -317,7 +317,7 @@ def test_an_import_is_a_table_of_trades_and_other_steps_show_their_terms(closed,
     offered = {"security": BOND, "quantity": 100, "price": "99.5", "money": CASH, "closes_ms": "3d"}
     offering = closed.ledger().do("open_offering", by="CCDC", registration="R-1", **offered).check().made
     subscription = "subscribe", {"investor": US, "offering": offering, "quantity": 30}
-    with accept_risk("unchecked-key,lockout"):
+    with accept_risk("lockout,remaining-key"):
         request = ledger.request_approval([*steps, ("cast_ballot", ballot), ("set_policy", policy), subscription])
     with office(closed, [side(US, "A-9", 8, "790")]) as desk:
         ann, token = desk.ann, bearer(desk.web, key("ann"), "ann")
