@@ -83,7 +83,7 @@ async def measure_flood(validators: int, in_flight: int, seconds: float) -> bool
         (path := Path(folder) / "heavy.py").write_text(_HEAVY)
         directory = Path(folder) / "cluster"
         async with (
-            p2pledger.Cluster(validators, directory=directory, application=f"{path}:Heavy"),
+            p2pledger.Cluster(validators, directory=directory, application=f"{path}:Heavy", index=False),
             p2pledger.connect(directory, member="alice") as alice,
             p2pledger.connect(directory, member="bob") as bob,
             trio.open_nursery() as nursery,

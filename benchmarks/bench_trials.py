@@ -53,7 +53,7 @@ async def measure_call_us(version: str, calls: int, in_flight: int) -> float:
     rules, imports = _VERSIONS[version]
     with tempfile.TemporaryDirectory() as folder:
         (path := Path(folder) / "seats.py").write_text(imports + _SOURCE)
-        async with p2pledger.Cluster(1, application=f"{path}:Seats", rules=rules) as cluster:
+        async with p2pledger.Cluster(1, application=f"{path}:Seats", rules=rules, index=False) as cluster:
             ledger, process = await cluster.ledger("alice"), cluster.ps()[0].process
             assert process is not None
             await take(iter(range(-20, 0)))

@@ -26,6 +26,7 @@ def described(resources: Iterable[Resource]) -> dict[str, Any]:
             assert known == schema, f"two records are called {name}"
         paths.setdefault(f"/api/v1{one.path}", {})[one.method.lower()] = _operation(one)
     paths["/api/v1/live"] = {"get": _LIVE}
+    paths["/api/v1/application/live"] = {"get": _APPLICATION_LIVE}
     return {
         "openapi": "3.1.0",
         "info": {
@@ -87,6 +88,19 @@ _LIVE = {
         )
     ],
     "responses": {"200": {"description": "The stream.", "content": {"text/event-stream": {}}}, "default": _PROBLEM},
+}
+_APPLICATION_LIVE = _LIVE | {
+    "operationId": "application_live",
+    "summary": "Server-Sent Events: event (DecodedEvent) of the application, stale (Stale) and current.",
+    "tags": ["Application"],
+    "parameters": [
+        {"name": name, "in": place, "description": text, "schema": {"type": "string"}}
+        for name, place, text in (
+            ("names", "query", "The names of the events, separated by commas; all if not given."),
+            ("after", "query", "The number of an event; the newest if not given."),
+            ("Last-Event-ID", "header", "Like after, and takes precedence."),
+        )
+    ],
 }
 _OPERATION: Schema = {
     "type": "object",
