@@ -57,6 +57,7 @@ from p2pledger.engine.directory.applications import require_application as requi
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
 from p2pledger.lab.determinism import InvariantBroken, Twin
+from p2pledger.lab.sandbox_calendars import with_register_calendar
 from p2pledger.market.conditions.applications import require_application, schedule_upgrade
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications.invariants import broken_invariants
@@ -221,10 +222,11 @@ class Sandbox(Chain):
         plain = {field: normalise_value(field, value) for field, value in fields.items() if value is not None}
         kind, salt = operation_kind(name), self._salt()
         if not kind.amends:
-            return parse_operation(name, plain, names, salt)
+            return with_register_calendar(self.state, parse_operation(name, plain, names, salt), plain)
         key = parse_key(kind, plain, names)
         present = encode_terms(kind, () if key is None else PRESENT_TERMS[kind](Books(self.state), *key))
         amendment = parse_amendment(kind, plain, names, salt, present, 0)
+        amendment = amendment if present else with_register_calendar(self.state, amendment, plain)
         confirm_dropped_items(amendment, present, names, self.time_ms, plain)
         return with_guard(amendment, present) if Gate.GUARDED_AMENDMENTS.applies(self.genesis.rules) else amendment
 

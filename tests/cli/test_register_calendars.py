@@ -9,6 +9,7 @@ from p2pledger import sync
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id
+from p2pledger.validation import Sandbox
 
 SHARE, ELSEWHERE, CASH = "DE0007164600@CSDC", "DE0007164600@CCDC", "CNY@ICBC"
 HOURS = {"opening_minute": "08:00", "settlement_minute": "12:00", "cut_off_minute": "17:00", "late": "move"}
@@ -172,3 +173,15 @@ def test_committed_units_last_until_local_midnight(cluster):
     assert not ledger.transfer("broker-1", "broker-2", SHARE, 100).ok
     cluster.fast_forward("13h")
     assert ledger.transfer("broker-1", "broker-2", SHARE, 100).ok
+
+
+def test_a_sandbox_has_the_same_default():
+    share, cash = "DE0007164600@CSD", "EUR@BANK"
+    chain = Sandbox(["alice", "bob"], {share: 10, cash: 100})
+    calendar = chain.operation("set_calendar", by="issuer", name="EAST", utc_offset="+11:00", weekend="", **HOURS)
+    assert not chain.execute(chain.build([chain.sign([calendar], "issuer")])).refused()
+    dividend = {**DIVIDEND, "by": "issuer", "asset": share, "money": cash, "amount": 2}
+    trade = side("alice", "bob", legs=f"bob,alice,{cash},5; alice,bob,{share},1", origin="party", tolerance=0)
+    for name, fields in (("announce_action", dividend), ("instruct", {**trade, "leg_count": 2})):
+        assert chain.operation(name, **fields).calendar == "EAST"
+        assert chain.operation(name, **fields, calendar="").calendar == ""

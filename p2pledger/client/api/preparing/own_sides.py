@@ -84,7 +84,7 @@ class SideDefaults:
             return replace(position, calendar=(await self._read_asset(client, position.asset)).name)
         for leg in cast("Instruct", operation).legs if kind == "Instruct" else ():
             if (found := await self._read_asset(client, leg.asset)).is_security:
-                return replace(operation, calendar=found.name) if found.name else operation
+                return replace(cast("Instruct", operation), calendar=found.name) if found.name else operation
         return operation
 
     async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
