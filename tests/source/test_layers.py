@@ -24,7 +24,7 @@ LAYERS = {
     " < directory rpc < gossip server",
     "market": "gas steps securities < rule < holdings contracts < conditions containment < move reading < feature"
     " < features < catalogue < sweep overview < agenda < execution history < serving proofs < index < application",
-    "client": "programs < api < light < confidential replica < access",
+    "client": "programs risks < api < light < confidential replica < access",
     "oversight": "reports < contract_texts data pfmi < verification",
     "services": (
         "definitions face_values trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web"
