@@ -14,7 +14,7 @@ EXAMPLE = REPOSITORY / "examples/tickets.py"
 def run_with(tmp_path, old, new):
     source = EXAMPLE.read_text()
     assert old in source
-    (tmp_path / "planted.py").write_text(source.replace(old, new))
+    (tmp_path / "planted.py").write_text(source.replace(old, new) + "import uuid\n")
     [violation] = run_seed(1, application=f"{tmp_path}/planted.py:Tickets").violations
     return str(violation)
 
@@ -25,7 +25,7 @@ def test_the_example_keeps_its_invariant(seed):
 
 
 def test_a_planted_nondeterminism_is_named(tmp_path):
-    text = run_with(tmp_path, '"ticket": number}', '"ticket": number, "code": seat.__hash__()}')
+    text = run_with(tmp_path, '"ticket": number}', '"ticket": number, "code": uuid.os.getpid()}')
     assert "not deterministic" in text
     assert "the key ('seat', " in text
 

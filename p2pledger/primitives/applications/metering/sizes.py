@@ -30,7 +30,7 @@ COMPARING_STEPS: Final = 50
 """The steps of an object whose class has a method such as ``__eq__``, besides its attributes."""
 UNCOUNTED_MARK: Final = "__p2pledger_uncounted__"
 """An attribute of each such method."""
-_COMPARISONS: Final = "__eq__", "__lt__", "__hash__", "__gt__", "__le__", "__ge__", "__ne__", "__bool__", "__len__"
+_COMPARISONS: Final = frozenset(f"__{name}__" for name in ("bool", "eq", "ge", "gt", "hash", "le", "len", "lt", "ne"))
 _OWN_MODULES: Final = "p2pledger_"
 _SCALARS: Final = frozenset({str, int, bytes, bool, float, type(None), Decimal})
 _FRACTION_STEPS: Final = 10
@@ -91,11 +91,12 @@ def reading_steps(value: Any, limit: int) -> int:
 def comparing_steps(value: object) -> int:
     """Return the steps that stand for the uncounted runs of an object's own ``__eq__`` and the like; 0 without any."""
     kind = type(value)
-    if kind in _SCALARS or not f"{kind.__module__}".startswith(_OWN_MODULES):
-        return 0
-    for name in _COMPARISONS:
-        if hasattr(getattr(kind, name, None), UNCOUNTED_MARK):
-            return COMPARING_STEPS + sum(map(_surface_steps, attributes_of(value)))
+    for base in () if kind in _SCALARS else kind.__mro__:
+        if f"{base.__module__}"[:10] == _OWN_MODULES:  # It calls no C, which is slow in a method in Python 3.11.
+            members = base.__dict__
+            for name in members.keys() & _COMPARISONS:
+                if hasattr(members[name], UNCOUNTED_MARK):
+                    return COMPARING_STEPS + sum(map(_surface_steps, attributes_of(value)))
     return 0
 
 
@@ -128,9 +129,9 @@ def is_model(kind: type) -> bool:
 
 def _fields_of(value: Any) -> list[object] | None:
     """Return the fields that ``==`` and ``repr`` of a dataclass or a model read, and None for any other value."""
-    if isinstance(value, Enum | type):
+    if isinstance(value, Enum):
         return None
-    if dataclasses.is_dataclass(value):
+    if hasattr(type(value), "__dataclass_fields__"):
         return [getattr(value, each.name, None) for each in dataclasses.fields(value) if each.compare or each.repr]
     return list(vars(value).values()) if is_model(type(value)) else None
 
