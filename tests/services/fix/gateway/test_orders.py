@@ -264,3 +264,10 @@ async def test_a_venue_and_a_broker_share_a_gateway_with_drop_copies(site):
             await reader.report("again", "4", "4", 200, 0, OrderID=first, AvgPx="99.25")
         risk.order("B", "buy", 100, "100")
         await risk.expect("j", BusinessRejectReason=6)
+
+
+async def test_a_market_sale_needs_a_price_in_a_book_without_a_price_limit(site):
+    (await site.ledger.do("set_book", venue=VENUE, symbol=site.symbol, price_limit="0%")).check()
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        one.order("ANY", "sell", 1, None, OrdType=1)
+        await one.report("ANY", "8", "8", 0, 0, "a market sale needs a price")
