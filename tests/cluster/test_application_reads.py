@@ -137,6 +137,8 @@ def test_a_call_goes_through_four_eyes_approval_once(cluster, run):
         assert (maker.query("mine").value, maker.holdings("carol")[CASH]) == ([[number, "checked"]], 93)
     asked = run("application", "call", "note", "text=typed", "--by", "dora", "--for-approval")
     assert 'note(text="typed")' in asked["steps"][0]["text"]
+    [step] = run("account", "approval", "approve", asked["id"])["transactions"]
+    assert run("application", "result", step["id"], "--height", step["height"], "--as", "dora")["value"] == number + 1
 
 
 def read_stream(web, path, count, **headers):

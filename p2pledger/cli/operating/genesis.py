@@ -95,6 +95,10 @@ def draft(
     if signature:
         write_new(*signature)
     _show(founding, file, as_json)
+    if code is not None and founding.genesis.parameters.starts_closed:
+        queries = [each for each in code.methods.values() if each.line.kind == "query"]
+        if closed := ", ".join(each.line.name for each in queries if not each.is_for_caller):
+            echo(f'note: a member without a node can run only queries with access="caller", so not: {closed}')
     echo(f"next: send {file} to all founders; each runs 'p2pledger network genesis sign'")
 
 

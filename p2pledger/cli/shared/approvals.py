@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
+_MAX_PRINTED_STEPS = 10
+"""An import has thousands of steps, whose transactions only the JSON lists."""
 ForApprovalOption = Annotated[
     bool, typer.Option("--for-approval", help="Sign with your key only, and queue it for your colleagues' approval.")
 ]
@@ -106,12 +108,15 @@ def print_request(request: ApprovalRequest, as_json: bool, *, steps: bool = True
         {"number": step.number, "status": step.status, "text": text, "refusal": refusals.get(step.number, "")}
         for step, text in zip(request.steps, request.descriptions, strict=True)
     ]
+    executed = [{"number": n, "id": each.id.hex(), "height": each.height} for n, each in request.outcomes.items()]
     if as_json:
         totals = [{**asdict(each), "amount": f"{each.amount:f}"} for each in request.totals]
         values = {"account": request.account, "counts": request.counts, "totals": totals, "steps": lines}
-        emit("p2pledger.approval/1", {**plain_of(request.line), **values})
+        emit("p2pledger.approval/1", {**plain_of(request.line), **values, "transactions": executed})
         return
     print(request.text(steps=steps))
+    for each in executed if len(executed) <= _MAX_PRINTED_STEPS else ():
+        print(f"step {each['number']} is final at height {each['height']}  {each['id']}")
     for line in lines:
         if line["refusal"]:
             print(f"REFUSED  {line['number']}. {line['text']}\n         {line['refusal']}")

@@ -297,9 +297,12 @@ def _print_result(draft: PostedDraft, as_json: bool, waits: Sequence[str] = ()) 
 
     if as_json:
         waits = [f"{name} to sign" for name in draft.missing] if draft.status == "open" else waits
-        emit("p2pledger.posted_draft/1", {**_plain(draft), "waits_for": list(waits)})
+        transaction = draft.outcome and draft.outcome.id.hex()
+        emit("p2pledger.posted_draft/1", {**_plain(draft), "waits_for": list(waits), "transaction": transaction})
         return
     print(draft.text())
+    if draft.outcome:
+        print(f"final at height {draft.outcome.height}  {draft.outcome.id.hex()}")
     print_term_sheets(draft.operations, draft.names)
     print_waits(waits)
     if draft.status == "open":

@@ -8,7 +8,7 @@ from typing import Any
 import trio
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.drafting.draft_stamps import with_stamp
+from p2pledger.client.api.drafting.draft_stamps import are_calls_of_one, with_stamp
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.sending.outbox import OutboxEntry
@@ -54,6 +54,8 @@ class Drafter(Ledger):
 
         async def make(names: Names) -> Transaction:
             made = await self._build_in_order(plain, names)
-            return await self.client.draft(await with_stamp(self.client, made), bytes(32), valid_heights=window)
+            # Every call over HTTP is a draft. A stamp would double its fee, and keep a row for weeks.
+            stamped = made if are_calls_of_one(made) else await with_stamp(self.client, made)
+            return await self.client.draft(stamped, bytes(32), valid_heights=window)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)

@@ -58,6 +58,7 @@ from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.overview.tasks import tasks
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.readers import Reader, is_closed
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.oversight.reports.exposure import exposures
@@ -390,7 +391,9 @@ class Stage:
         """The tasks and the exposure of one party at a time are the same with and without the indexes."""
         party = account(list(ROLES)[self.height % len(ROLES)])
         block = BlockContext(self.height, self.now_ms, self.spec, self.rules_version)
-        indexed, scanned = (Reading(self.version, block, key("csdc").public_key) for _ in range(2))
+        reader = key("csdc").public_key
+        operator = Reader(self.version, reader, node_key=reader) if is_closed(self.books) else None
+        indexed, scanned = (Reading(self.version, block, reader, operator) for _ in range(2))
         scanned.has_indexes = False
         answers = []
         for read in (indexed, scanned):

@@ -18,6 +18,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.drafts import (
     DRAFT_OPERATIONS,
@@ -50,6 +51,15 @@ def _needs_stamp(operations: Sequence[Operation]) -> bool:
     if any(isinstance(each, (*DRAFT_OPERATIONS, *APPROVAL_OPERATIONS)) for each in operations):
         return False
     return not all(each.is_urgent or isinstance(each, FulfilEscrow | Open | RegisterParty) for each in operations)
+
+
+def are_calls_of_one(operations: Sequence[Operation]) -> bool:
+    """Return whether these are only calls of the application, by one account.
+
+    As a signed file they need no stamp: without one, nobody agrees to them on another route.
+    """
+    callers = [each.by for each in operations if isinstance(each, CallApplication)]
+    return len(callers) == len(operations) and len(set(callers)) == 1
 
 
 async def with_stamp(
@@ -104,7 +114,7 @@ async def require_usable(client: Client, draft: Draft, route: Route) -> None:
     if not _needs_stamp(body.operations):
         return
     clock, stamp = await read_node_clock(client), body.operations[-1]
-    if not StampDraft.exists_in(clock.rules_version):
+    if not StampDraft.exists_in(clock.rules_version) or (route == "file" and are_calls_of_one(body.operations)):
         await require_single_route(client, draft, route)
     elif not isinstance(stamp, StampDraft):
         why = "it could settle twice, or after a split in the new units"
@@ -133,6 +143,8 @@ async def require_single_route(client: Client, draft: Draft, route: Route) -> No
     if not _needs_stamp(body.operations) or isinstance(body.operations[-1], StampDraft):
         return
     await confirm_unstamped_units(client, body)
+    if route == "file" and are_calls_of_one(body.operations):
+        return
     if route != "file":
         [receipt] = (await client.lookup([(body.valid_until, draft.id)])).lines
         if receipt and not receipt.code:

@@ -8,11 +8,13 @@ from typing import NamedTuple
 import pytest
 
 from p2pledger.application import Account, Application, Context, Reject, query, scheduled, transaction
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.applications import allow_applications, genesis_entry, read_application
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.features.applications.rows import ApplicationEvent, ScheduledCall
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.primitives.applications.values import decode_value, encode_value
@@ -78,12 +80,13 @@ class Instalments(Application):
 
 
 class Market:
-    application, frozen_asset = Vault, SHARE_NAME
+    application, frozen_asset, overrides = Vault, SHARE_NAME, ()
 
     def __init__(self, seed):
         self.chance, self.freezes, self.seen = random.Random(seed), {}, Counter()
         code = read_application(self.application)
-        made = replace(genesis("simplex"), rules=NEWEST_RULES, application=genesis_entry(code)).check()
+        made = replace(genesis("simplex"), rules=NEWEST_RULES, application=genesis_entry(code))
+        made = replace(made, parameters=made.parameters.with_overrides(dict(self.overrides))).check()
         allow_applications(made, code)
         self.stage = Stage.from_genesis(made)
         self.stage.checked = False
@@ -315,16 +318,19 @@ class Custody(Application):
 class Desk(Market):
     """The back office's own journals, and the transactions that it has sent by each route."""
 
-    application = Custody
+    application, overrides = Custody, (("starts_closed", 1),)
 
     def __init__(self, seed):
         super().__init__(seed)
         self.journals, self.events, self.past, self.settled = {name: [] for name in CALLERS}, [], [], []
 
-    def reading(self, name="alice"):
-        stage = self.stage
+    def reading(self, name="operator", past=None):
+        """Return the context of a member, who reads only its own business, or of a node's operator."""
+        stage, reader = self.stage, key(name).public_key
         block = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
-        return Reading(stage.books.state, block, key(name).public_key)
+        scope = Reader(stage.version, reader, name, key("operator").public_key)
+        assert scope.reads_all == (name == "operator")
+        return Reading(*((past.version, past.block) if past else (stage.version, block)), reader, scope)
 
     def draw_moves(self, callers):
         moves = [(self.chance.choice(callers), self.chance.choice((40, 40, 15, -10, -30))) for _ in range(4)]
@@ -359,7 +365,9 @@ class Desk(Market):
             held[by] += units
             values.append(held[by])
         shares, money = self.holdings(SHARE), self.stage.books.native_balance(account(signers[0]))
-        predicted = simulate_calls(self.reading(), (encode_operations(calls), 0, b""))
+        predicted = simulate_calls(
+            self.reading("operator" if signers[1:] else signers[0]), (encode_operations(calls), 0, b"")
+        )
         receipt = self.send(operations, *signers)
         assert predicted.code == receipt.code
         if min(values) < 0 or any(by in self.freezes and units > 0 for by, units in moves):
@@ -399,7 +407,10 @@ class Desk(Market):
 
     def read(self):
         """Page through a journal as it was at some height, and follow the events of one name."""
-        (reading, journals), by = self.chance.choice(self.past), self.chance.choice(CALLERS)
+        (past, journals), (by, other) = self.chance.choice(self.past), self.chance.sample(CALLERS, 2)
+        reading = self.reading(by, past)  # A freeze does not stop it.
+        with pytest.raises(NotEntitled):
+            response_of(reading, "application_query_by", (account(other), "journal", encode_value({"before": 9})))
         lines, before = [], len(journals[by]) + 1
         while before > 1:
             arguments = account(by), "journal", encode_value({"before": before})
