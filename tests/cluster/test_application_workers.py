@@ -62,6 +62,8 @@ def test_a_long_call_of_c_hangs_no_trial_and_no_query(tmp_path, rules):
             ledger.call("check", by="alice", size=ENDLESS, once="first")
         with pytest.raises(p2pledger.P2PLedgerError, match="more than 2 s"):
             ledger.query("count", size=ENDLESS)
+        with pytest.raises(p2pledger.P2PLedgerError, match="more than 2 s"):
+            ledger.simulate_call("check", by="alice", size=ENDLESS)
         assert ledger.call("check", by="alice", size=3, once="first").value == ledger.query("count", size=3).value == 1
         assert "the trial of 'check' has failed" in cluster.log_path("node-1").read_text()
 

@@ -227,6 +227,8 @@ class _Rewriter(ast.NodeTransformer):
         self._steps += _GUARD_STEPS
         operands = [node.left, *node.comparators]
         if len(node.ops) == 1 and isinstance(node.ops[0], ast.In | ast.NotIn):
+            if self._is_context_or_store(operands[1]):
+                return node
             found = _guard("contains", *operands, at=node)
             return found if isinstance(node.ops[0], ast.In) else ast.copy_location(ast.UnaryOp(ast.Not(), found), node)
         for index, comparison in enumerate(node.ops):  # A comparison ends with the smaller operand, so one pays.
