@@ -4,6 +4,7 @@
     the same, if its name has a slash             "Nord A/S"
     a sub-account, if the reader may look through Alder/Carla
     another account, if it may know the owner     Alder 9ef531aa07c2d4b1
+    the account of the network's application      the application
     any other account                             9ef531aa07c2d4b1
     a security                                    Bond 2032 (DE0001102580@CSD)
     money                                         EUR@CSD
@@ -27,6 +28,7 @@ from p2pledger.market.conditions.parties import (
     sub_accounts_of,
 )
 from p2pledger.market.reading.readers import OutdatedRights, Reader
+from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.responses.labels import security_label
@@ -46,6 +48,8 @@ class Labeller:
 
     def account(self, account: bytes) -> str:
         """Return an account's label; empty if the reader may know nothing but its identifier."""
+        if account == APPLICATION_ACCOUNT:
+            return "the application"
         if label := self.sub_account(account):
             return label
         if (party := party_of(self._known, account)) is None:

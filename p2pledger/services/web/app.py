@@ -21,6 +21,7 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.applications.interface import Method
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web import (
+    application_history,
     applications,
     approvals,
     attention,
@@ -83,6 +84,7 @@ RESOURCES: Final = (
     *repos.RESOURCES,
     *programs.RESOURCES,
     *applications.RESOURCES,
+    *application_history.RESOURCES,
     *proposals.RESOURCES,
     *attention.RESOURCES,
     *messages.RESOURCES,

@@ -20,7 +20,7 @@ from p2pledger.client.api.views.applications import query_view
 from p2pledger.market.features.applications.events import last_event
 from p2pledger.market.index.application_events import find_event_height
 from p2pledger.market.serving.call_simulation import simulate_calls
-from p2pledger.primitives.applications.notation import arguments_from_json, fields_text, value_to_json
+from p2pledger.primitives.applications.notation import arguments_from_json, fields_text, value_text, value_to_json
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -45,9 +45,10 @@ _CALL_FIELDS: Final = frozenset({"method", "by", "arguments", "pay"})
 
 @dataclass(frozen=True, slots=True)
 class ApplicationValue:
-    """The value of a query. Bytes and accounts in it are hexadecimal."""
+    """The value of a query. Bytes and accounts in it are hexadecimal. ``text`` has it with the accounts' names."""
 
     value: Any
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +138,8 @@ def application_query(
     if answer.code:
         reason = Reason(answer.code)
         raise InvalidInput("the application has refused the query", why=answer.rule, code=reason.title)
-    return ApplicationValue(value_to_json(decode_result(answer.value)))
+    value = decode_result(answer.value)
+    return ApplicationValue(value_to_json(value), value_text(value, account_names(context)))
 
 
 def application_result(context: ReadContext, id: Digest) -> ApplicationValues:
@@ -168,18 +170,18 @@ def application_events(
         with refusals():
             height = find_event_height(context.past.index, context.read, after + 1).height
         page = context.at(height).view("application_event_selection", after, wanted)
-    lines = tuple([_decode_event(context, each) for each in page.lines[:limit]])
+    lines = tuple([decode_event(context, each) for each in page.lines[:limit]])
     return DecodedEvents(lines, newest, 1 + (lines[-1].number if len(page.lines) > limit else page.through))
 
 
-def _decode_event(context: ReadContext, line: EventLine) -> DecodedEvent:
+def decode_event(context: ReadContext, line: EventLine) -> DecodedEvent:
     fields, place = decode_result(line.fields), (line.number, line.height, line.time_ms, line.transaction)
-    return DecodedEvent(*place, line.name, value_to_json(fields), fields_text(fields, _account_names(context)))
+    return DecodedEvent(*place, line.name, value_to_json(fields), fields_text(fields, account_names(context)))
 
 
 def application_wake_ups(context: ReadContext, after: Annotated[Digest, OPTIONAL] = b"") -> DecodedWakeUps:
     """The application's waiting wake-ups."""
-    page, name_of = context.view("application_wake_ups", after), _account_names(context)
+    page, name_of = context.view("application_wake_ups", after), account_names(context)
     lines = []
     for each in wake_ups_of(page):
         arguments = value_to_json(each.arguments), fields_text(each.arguments, name_of)
@@ -215,7 +217,7 @@ async def application_simulation(errand: Errand) -> SimulatedResult:
             found = simulate_calls(context.read, (encode_operations(calls), clock.time_ms, b""))
         code, values = Reason(found.code).title, tuple([value_to_json(decode_result(each)) for each in found.values])
         refused = 0 if not found.code or found.operation == WHOLE_TRANSACTION else found.operation + 1
-        events = tuple([_decode_event(context, each) for each in found.events])
+        events = tuple([decode_event(context, each) for each in found.events])
         refusal = code, found.rule, refused, rejection_of(code, found.rule)
         return SimulatedResult(*refusal, next(iter(values), None), values, events, found.steps)
 
@@ -259,7 +261,7 @@ def _encode(context: ReadContext, kind: str, method: str, given: object) -> byte
     return encode_arguments(line, arguments, lambda name: context.value(f.Account("account"), name))
 
 
-def _account_names(context: ReadContext) -> Callable[[bytes], str]:
+def account_names(context: ReadContext) -> Callable[[bytes], str]:
     return lambda account: context.called(account) or account.hex()
 
 

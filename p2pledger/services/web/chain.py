@@ -271,6 +271,8 @@ def transaction(context: ReadContext, id: Digest) -> TransactionAnswer:
     [outcome] = context.past.index.outcomes([id])
     if outcome is None or outcome.height > context.height:
         hint = "It may still be pending. It cannot be included after the height until which it is valid"
+        if context.past.genesis.application:
+            hint += ". A call that a node has refused in its trial is in no block"
         if context.past.index.base:
             hint += f". This node knows transactions from height {context.past.index.base + 1} on"
         raise InvalidInput(f"no final block has a transaction {id.hex()}", hint=hint, code="unknown_transaction")

@@ -39,6 +39,7 @@ const PAGES = {
   repo: "repos",
   repos: "repos",
   application: "application",
+  store: "store",
   program: "programs",
   programs: "programs",
   proposal: "proposals",
@@ -64,7 +65,7 @@ const MENU = {
 };
 /** Page -> the list that it belongs to, where that is not its plural. */
 const LISTS = {
-  attention: "overview", decisions: "members", statement: "members", trading_order: "books", transaction: "blocks",
+  attention: "overview", decisions: "members", statement: "members", trading_order: "books", transaction: "blocks", store: "application",
   ...Object.fromEntries(EXTENSIONS.flatMap(({ pages }) => pages.map((page) => [page, "instruments"]))),
   offering: "offerings", offerings: "offerings",
 };

@@ -6,12 +6,16 @@ import { t, time } from "./words.js";
 
 /** The first half of a confidential pool's account. The second is its asset. */
 const POOL = "7032706c2e706c31".repeat(2);
+export const APPLICATION = "1eb41318bafeeb5430125039071e4b70ec34e0791d0c039d2c443a4f6e6858be";
 const letters = (hex) => String.fromCharCode(...hex.match(/../g).map((pair) => parseInt(pair, 16)).filter(Boolean));
 
 export const link = (target, ...children) => h("a", { href: target }, ...children);
 
 /** What somebody wrote. Isolated, so that marks of its direction of writing cannot turn the words around it. */
 export const text = (written) => (written ? h("bdi", { class: written.length <= 16 && "short" }, written) : null);
+
+/** People sign what they read here, so characters that hide or turn text are spelled out. */
+export const visible = (value) => String(value).replace(/\p{C}/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
 
 /** A sentence of the ledger, with its timestamps in the reader's time zone. */
 export const sentence = (written) =>
@@ -34,6 +38,7 @@ export const partyLabel = (name) =>
 export function account(record, field = "account") {
   const [id, name, owner, label] = ["", "_name", "_owner", "_label"].map((suffix) => record[field + suffix]);
   if (!id) return "–";
+  if (id === APPLICATION) return link(address("member", id), t("application.account"));
   if (id.startsWith(POOL)) {
     const pooled = [id.slice(32, 56), id.slice(56)].map(letters).join("@");
     return link(address("instrument", pooled), t("confidential.account", { asset: pooled }));
@@ -60,7 +65,7 @@ export const block = (height, label = null) => link(address("block", height), la
 
 /** Kind of object -> its page. */
 const PAGES = {
-  book: "book", fill: "book", trading_order: "trading_order",
+  call: "transaction", book: "book", fill: "book", trading_order: "trading_order",
   contract: "contract", controller: "member", instruction: "instruction", instrument: "instrument", market: "clearing", order: "order",
   program: "program", proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
   campaign: "offering", offering: "offering",

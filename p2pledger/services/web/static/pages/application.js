@@ -1,14 +1,13 @@
-// The network's own application: its versions, methods, newest events and waiting wake-ups.
+// The network's own application: its calls, queries, versions, methods, newest events and waiting wake-ups.
 
-import { address } from "../address.js";
-import { get } from "../api.js";
+import { address, here } from "../address.js";
+import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { block as blockLink, link, short, text } from "../links.js";
-import { block, empty, heading, pages, record, section, table } from "../parts.js";
+import { acting, block, empty, heading, pages, record, section, table } from "../parts.js";
 import { number, t, time } from "../words.js";
-import { visible } from "./transaction.js";
+import { callPages, callTable, code, folded } from "./calls.js";
 
-const code = (written) => h("code", { dir: "ltr" }, visible(written));
 const signature = ({ name, parameters }) => `${name}(${parameters.map((each) => `${each.name}: ${each.type}`).join(", ")})`;
 
 const eventTable = ({ rows }) =>
@@ -34,20 +33,68 @@ const wakeUpTable = ({ rows, more }) =>
     ],
   }) : empty(t("application.no_wake_ups"));
 
-export default async function ({ signal }) {
+/** The types whose values are strings in JSON, and so are typed without quotes. */
+const AS_TEXT = /^(str|bytes|Account|Decimal|date|datetime|UUID|Literal\['.*\])( \| None)?$/;
+
+/** A form's arguments as JSON. Numbers stay as they were typed, since a double would round large ones. */
+function argumentsOf(parameters, form) {
+  const given = parameters.map((each) => [each, new FormData(form).get(each.name)]).filter(([each, typed]) => typed !== "" || each.is_required);
+  const json = ({ type }, typed) => (typed === "" && type.endsWith("| None") ? "null" : !AS_TEXT.test(type) && isJson(typed) ? typed : JSON.stringify(typed));
+  return `{${given.map(([each, typed]) => `${JSON.stringify(each.name)}:${json(each, typed)}`).join(",")}}`;
+}
+
+function isJson(typed) {
+  try {
+    JSON.parse(typed);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function queryForm({ name, parameters, summary }) {
+  const result = h("div", { role: "status" });
+  const run = acting(result, async (form) => {
+    const answer = await get(`application/queries/${part(name)}`, { arguments: argumentsOf(parameters, form) });
+    return h("p", {}, folded(answer.text), h("span", { class: "why" }, t("block"), " ", blockLink(answer.at.height)));
+  });
+  const submit = (event) => {
+    event.preventDefault();
+    run(event);
+  };
+  return h("details", { "data-query": name }, h("summary", {}, code(name), " ", text(summary)),
+    h("form", { class: "fields", onsubmit: submit },
+      parameters.map((each) => h("label", {}, code(`${each.name}: ${each.type}`),
+        h("input", { name: each.name, autocomplete: "off", spellcheck: "false", placeholder: each.is_required ? null : t("application.optional") }))),
+      h("button", {}, t("application.run")),
+      result));
+}
+
+const methodChoices = (methods, chosen) =>
+  h("nav", { class: "choices", "aria-label": t("application.methods") },
+    ["", ...methods.map((each) => each.name)].map((name) =>
+      h("a", { href: here({ method: name }), "aria-current": name === chosen && "true" }, name ? code(name) : t("application.all_calls"))));
+
+export default async function ({ parameters, signal }) {
   const title = t("menu.application");
   const answer = await get("application").catch((error) => (error.code === "no_application" ? null : Promise.reject(error)));
   if (!answer) return { title, body: [heading("", title), empty(t("application.none"), h("code", {}, "p2pledger docs start/applications"))] };
   const status = await get("views/application_status");
   const listed = (label, items) => (items.length ? [[t(label), code(items.join(", "))]] : []);
+  const ofKind = (kind) => answer.methods.filter((each) => each.kind === kind);
+  const method = parameters.get("method") ?? "";
+  const calls = await section(t("application.calls"), () => callPages(method), (page) => [methodChoices(ofKind("transaction"), method), callTable(page)], { wide: true, live: signal });
   const events = await section(t("application.events"), () => pages("application/events"), eventTable, { wide: true, live: signal });
   const wakeUps = await section(t("application.wake_ups"), () => pages("application/wake-ups"), wakeUpTable, { wide: true, live: signal });
   return {
     title,
     body: [
-      heading(title, text(answer.versions.at(-1).name)),
+      heading(title, text(answer.versions.at(-1).name),
+        h("div", { class: "choices" }, link(address("store"), t("application.store")), link(address("member", answer.account), t("application.account")))),
       h("div", { class: "sections" },
-        block(t("application.methods"), record(answer.methods.map((each) => [code(signature(each)), [code(`@${each.kind}`), " ", text(each.summary)]]))),
+        calls,
+        ofKind("query").length > 0 && block(t("application.queries"), [h("p", { class: "why" }, t("application.query_help")), ofKind("query").map(queryForm)], { wide: true }),
+        block(t("application.methods"), record(answer.methods.map((each) => [code(`@${each.kind}`), [code(signature(each)), h("span", { class: "why" }, text(each.summary))]]))),
         block(t("application.versions"), record([
           ...answer.versions.map((each) => [number(each.version), [code(each.name), " ", short(each.digest), " ", t("block"), " ", blockLink(each.height)]]),
           ...(status.digest ? [[t("application.upgrade"), [short(status.digest), " ", t(`application.phase.${status.phase}`), " ", text(status.reason)]]] : []),

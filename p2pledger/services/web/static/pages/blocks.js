@@ -72,14 +72,25 @@ async function one(id) {
   };
 }
 
-/** What changed hands in a block: what objects of the ledger settled, and what its transactions transferred. */
+/** An account's fields under another name. */
+const renamed = (line, from, to) => Object.fromEntries(["", "_name", "_owner", "_label"].map((suffix) => [to + suffix, line[from + suffix]]));
+
+/** What changed hands in a block: what objects of the ledger settled, what its transactions transferred, and the application's payments. */
 async function movements(height) {
-  const [settled, fills, { rows, more }] = await Promise.all([get("views/settled", { height }), get(`blocks/${height}/fills`), pages(`blocks/${height}/transactions`, { limit: 1000 })]);
+  const [settled, fills, { rows, more }, paid] = await Promise.all([
+    get("views/settled", { height }),
+    get(`blocks/${height}/fills`),
+    pages(`blocks/${height}/transactions`, { limit: 1000 }),
+    get(`blocks/${height}/application-payments`, { limit: 1000 }),
+  ]);
   const transfers = rows.filter((line) => line.code === "ok").flatMap((line) =>
     line.operations.filter((each) => each.operation === "transfer").map(({ fields }) => ({
       what: "transaction", id: line.id, name: "", giver: fields.source, deliverer_name: fields.source, taker: fields.target, receiver_name: fields.target, asset: fields.asset, amount: fields.amount.replaceAll(",", ""),
     })));
-  return { lines: [...settled.lines, ...fills.settled.lines, ...transfers], isWhole: !more && !fills.next && Number(settled.count) <= settled.lines.length };
+  const payments = paid.lines.map((line) => ({
+    ...line, what: line.transaction ? "call" : "wake_up", id: line.transaction, name: "", ...renamed(line, "source", "giver"), ...renamed(line, "target", "taker"),
+  }));
+  return { lines: [...settled.lines, ...fills.settled.lines, ...transfers, ...payments], isWhole: !more && !fills.next && !paid.next && Number(settled.count) <= settled.lines.length };
 }
 
 const settledTable = ({ lines, isWhole }) =>

@@ -4,7 +4,7 @@ import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { deciding } from "../extensions.js";
-import { account, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
+import { account, APPLICATION, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
 import { allPages, block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, minus, number, said, t, time } from "../words.js";
 import { negotiationTable } from "./board.js";
@@ -59,7 +59,7 @@ async function desk(who, signal) {
     section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),
     section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
   ]);
-  const name = party.account_label || party.name || who;
+  const name = who === APPLICATION ? t("application.account") : party.account_label || party.name || who;
   return {
     title: t("desk.title", { party: name }),
     body: [

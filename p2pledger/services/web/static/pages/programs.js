@@ -3,10 +3,9 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, block as blockLink, link, short, text } from "../links.js";
+import { account, block as blockLink, link, short, text, visible } from "../links.js";
 import { block, empty, following, heading, mark, pages, record, section, table } from "../parts.js";
 import { number, t, time } from "../words.js";
-import { visible } from "./transaction.js";
 
 export default async function ({ page, id, signal }) {
   return page === "programs" || !id ? all(id, signal) : one(id, signal);

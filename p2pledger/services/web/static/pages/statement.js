@@ -3,7 +3,7 @@
 import { address } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
-import { account, block as blockLink, link, partyLabel, reference, text } from "../links.js";
+import { account, APPLICATION, block as blockLink, link, partyLabel, reference, text } from "../links.js";
 import { dayChooser, empty, heading, mark, section, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
 import { obligationTable } from "./obligations.js";
@@ -14,7 +14,7 @@ export default async function ({ id, parameters }) {
   return {
     title: `${t("statement")} ${party.name}`,
     body: [
-      heading(t("statement"), link(address("member", id), text(party.account_label || party.name || id))),
+      heading(t("statement"), link(address("member", id), text(id === APPLICATION ? t("application.account") : party.account_label || party.name || id))),
       dayChooser(days),
       h("div", { class: "sections" }, await section("", () => get(`parties/${part(id)}/statement`, { ...days, at: "" }), statement)),
     ],

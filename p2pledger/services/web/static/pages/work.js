@@ -4,7 +4,7 @@ import { address, at, go, here } from "../address.js";
 import { get, part, token } from "../api.js";
 import { h, renew, show } from "../dom.js";
 import { canSign, signer } from "../keys.js";
-import { account, accounts, instruction, link, short, text } from "../links.js";
+import { account, accounts, instruction, link, short, text, visible } from "../links.js";
 import { keepFresh } from "../live.js";
 import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
 import { Description, lookUp } from "../signing/description.js";
@@ -15,7 +15,6 @@ import { priceOf, securityName, splitLegs } from "../signing/trades.js";
 import { instructionState } from "../states.js";
 import { amount, number, said, t, time } from "../words.js";
 import { reason } from "./instructions.js";
-import { visible } from "./transaction.js";
 
 const QUEUES = ["breaks", "affirm", "unmatched", "fails", "held", "cancellations", "approvals", "open"];
 const MAX_TRADES = 2000;

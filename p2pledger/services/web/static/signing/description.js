@@ -3,11 +3,11 @@
 
 import { get } from "../api.js";
 import { h } from "../dom.js";
-import { account, short, text } from "../links.js";
-import { visible } from "../pages/transaction.js";
+import { account, short, text, visible } from "../links.js";
 import { mark } from "../parts.js";
 import { bytesOf, hexOf } from "../proof/bytes.js";
 import { amount, number, said, t, time } from "../words.js";
+import { accountsIn, argumentsText } from "./call_arguments.js";
 import { DAY_MS, contentId, decimalOf, decodeOperation, legsDigest, schemaWithCode, taggedHash, termsOf, unitsOf } from "./operations.js";
 import { priceOf, securityName, splitLegs } from "./trades.js";
 
@@ -76,7 +76,8 @@ export class Description {
     }
     const offered = all().map((each) => each.offering?.security);
     const named = (kind, ofLeg) => all().flatMap((each) => [...valuesOfKind(kind, each.schema, each.fields), ...(each.terms?.legs ?? []).flatMap(ofLeg)]);
-    const [accounts, assets] = await Promise.all([lookUp("accounts", named("Account", (leg) => [leg.giver, leg.taker])), lookUp("assets", [...named("AssetName", (leg) => leg.asset), ...offered])]);
+    const inCalls = all().filter((each) => each.name === "call_application").flatMap((each) => accountsIn(each.fields.arguments));
+    const [accounts, assets] = await Promise.all([lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls]), lookUp("assets", [...named("AssetName", (leg) => leg.asset), ...offered])]);
     const unexplained = all().filter((each) => !each.terms && !each.fields.draft);
     const records = await lookUp("records", unexplained.flatMap((each) => valuesOfKind("Reference", each.schema, each.fields)));
     return Object.assign(new Description(), { decoded, accounts, assets, records });
@@ -100,6 +101,8 @@ export class Description {
       const { name, schema, fields, terms, problem } = operation;
       const omitted = { transfer: ["source", "target", "asset", "amount"], post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
       if (name === "cast_ballot" && !fields.votes.length) omitted.push("votes");
+      const call = name === "call_application" ? argumentsText(fields.arguments, (id) => this.accounts.get(id)?.account_name ?? id) : null;
+      if (call !== null) omitted.push("method", "arguments");
       const isCorrection = name === "correct_instruction";
       const price = priceOf(splitLegs(legsOf(operation), this.assets) ?? {}, this.assets);
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
@@ -108,6 +111,7 @@ export class Description {
         h("div", {},
           problem && mark("bad", said("problem", problem)),
           this.#legs(legsOf(operation), isCorrection && terms?.legs),
+          call !== null && h("div", {}, h("code", { dir: "ltr" }, visible(`${fields.method}(${call})`))),
           operation.offering && this.#subscription(operation),
           omitted.includes("votes") && fields.choices.length > 1 && h("div", {}, said("field", "votes"), ": ", t("review.all_votes")),
           price && h("div", {}, t("trade.price"), " ", price),

@@ -3,8 +3,7 @@
 import { Problem, get, part } from "../api.js";
 import { h, show } from "../dom.js";
 import { signer } from "../keys.js";
-import { account, keyHolder, short, text } from "../links.js";
-import { visible } from "../pages/transaction.js";
+import { account, keyHolder, short, text, visible } from "../links.js";
 import { acting, failure, inPages, mark, table } from "../parts.js";
 import { ascii } from "../proof/bytes.js";
 import { amount, number, said, t } from "../words.js";

@@ -1,8 +1,7 @@
 // Reads an instruction's legs as a clerk does: a quantity of a named security, at a price.
 
 import { h } from "../dom.js";
-import { text } from "../links.js";
-import { visible } from "../pages/transaction.js";
+import { text, visible } from "../links.js";
 import { number, t } from "../words.js";
 import { decimalOf } from "./operations.js";
 
