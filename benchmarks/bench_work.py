@@ -1,6 +1,7 @@
 """Compares execution time with the work that is charged (docs/operating/capacity.md).
 
-    python benchmarks/bench_work.py [--only-blocks | --only-exchange] [--block-work 500000] [--steps 3000]
+    python benchmarks/bench_work.py [--only-blocks | --only-exchange | --only-approvals]
+                                    [--block-work 500000] [--steps 3000]
 
 First a block forgets many expired transactions.
 
@@ -48,7 +49,7 @@ from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.market.rule import MATCHES_PER_BLOCK, BlockContext, Refused
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
+from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, SignedTransaction, Transfer, read_operation
 from p2pledger.primitives.chain.work import (
     COSTS,
     LEGS_IN_BASE_COST,
@@ -60,6 +61,7 @@ from p2pledger.primitives.chain.work import (
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.channels import MAX_DATA_BYTES, AppendEntry, OpenChannel
 from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
+from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.market.instructions import (
     MAX_LEGS,
     AddLegs,
@@ -89,6 +91,7 @@ from p2pledger.primitives.names import asset_text, register_code
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation, operation_name
 from tests.market.authority import by_authority
+from tests.market.features.approvals.requests import requesting
 from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, listed, name_of
 from tests.market.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
@@ -127,12 +130,15 @@ def fastest_us(run: Callable[[], object]) -> int:
     return min(once() for _ in range(3))
 
 
-def executed(version: core.Version, block: BlockContext, data: bytes) -> core.Version:
+def executed(
+    version: core.Version, block: BlockContext, data: bytes, signed: SignedTransaction | None = None
+) -> core.Version:
     """The state after one encoded operation, read, judged and hashed as in a block."""
     operation = read_operation(decode(data, limit_bytes=len(data), what="operation"))
     rule = RULES[type(operation)]
     with version.branch() as branch, suppress(Refused):
         books = Books(branch)
+        books.signed = signed
         for signer in rule.must_sign(books, operation):
             books.account(signer)
         DueBudget(1).take(books, operation, 0, block.rules_version)
@@ -199,6 +205,27 @@ def at_the_limits() -> list[Case]:
             branch.put(Table.HOLDINGS, holding_key(BOND, sha256(b"%d" % number).digest()), Holding(1).encode())
         stage.version = branch.commit()
     return cases + timed(stage, [SetHolderRules(account("csdc"), BOND, most_holders=10**6)], must_succeed=True)
+
+
+def approval_steps() -> list[Case]:
+    """The largest steps, each after as many equal ones as it can be compared with: their drafts have settled."""
+    stage, cases = founded("pos").again(), []
+    calendars = [calendar(name, holidays=tuple(range(30_000, 33_500))) for name in ("A", "B", "C")]
+    for business in calendars, [Transfer(ALICE, BOB, CASH, 1)] * 31:
+        for number in range(16):
+            salt = next(_SALTS).to_bytes(16, "big")
+            draft = [*business, StampDraft(salt, stage.now_ms)]
+            request = requesting(ALICE, [draft], stage.now_ms + DAY_MS, salt)
+            signed = SignedTransaction.decode(stage.signed(request, ("alice",), ALICE))
+            block = BlockContext(stage.height + 1, stage.now_ms + 1, stage.spec, stage.rules_version)
+            stage.version = executed(stage.version, block, encode(request[0].values()), signed)
+            if number in (0, 15):
+                [case] = timed(stage, request[1:], must_succeed=True)
+                cases.append(replace(case, what=f"{case.what} after {number} equal ones"))
+            stage.version = executed(stage.version, block, encode(request[1].values()))
+            signed = SignedTransaction.decode(stage.signed(draft, ("alice",), ALICE))
+            stage.version = executed(stage.version, block, encode(draft[-1].values()), signed)
+    return cases
 
 
 def checks_of_trades() -> list[Case]:
@@ -542,16 +569,19 @@ def main() -> int:
     parser.add_argument("--block-work", type=int, default=500_000, help="the voted limit of the full blocks")
     parser.add_argument("--only-blocks", action="store_true", help="leave out the single operations")
     parser.add_argument("--only-exchange", action="store_true", help="time only the blocks of the exchange")
+    parser.add_argument("--only-approvals", action="store_true", help="time only the steps of approval requests")
     parser.add_argument("--expiring", type=int, default=1_000_000, help="transactions that expire at one height")
     options = parser.parse_args()
     if options.only_exchange:
         return int(not report(list(exchange_blocks())))
+    if options.only_approvals:
+        return int(not report(approval_steps()))
     print(forgetting(options.expiring))
     are_fast = full_blocks(options.block_work)
     if options.only_blocks:
         return int(not are_fast)
     blocks, cases = (
-        [*exchange_blocks(), due_settlements()],
+        [*approval_steps(), *exchange_blocks(), due_settlements()],
         at_the_limits() + checks_of_trades() + walked(options.steps),
     )
     nearest = {case.what: case for case in sorted(cases, key=lambda case: case.took_us / case.charged)}

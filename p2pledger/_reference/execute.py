@@ -238,7 +238,8 @@ def _used_key_row(tables: Tables, row: Row, height: int, time_ms: int | None) ->
     has_objects = len(row.once) > ONCE_HEAD_BYTES + 8 * len(times)
     if time_ms is None or has_objects or tables.widths[TABLE_SHARED] != width:
         raise Undecided
-    if tables.get(TABLE_SHARED, (bytes((HELD_KEY_KIND,)) + row.once[:16] + row.fee_payer).ljust(width, b"\0")):
+    held = bytes((HELD_KEY_KIND,)) + row.once[:16] + row.fee_payer
+    if any(tables.get(TABLE_SHARED, key.ljust(width, b"\0")) for key in (held, held + row.once[32:48])):
         raise Undecided
     current = 0
     if value := tables.get(TABLE_SHARED, KEY_PERIOD_KEY):

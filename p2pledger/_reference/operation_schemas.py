@@ -470,6 +470,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("bytes", 0, 16),
             ("list", 0, 16, False, ("bytes", 32, 32)),
+            ("number", 0, 366),
         )),
     ),
     50: (  # instruct

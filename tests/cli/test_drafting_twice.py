@@ -197,3 +197,29 @@ def test_requests_of_several_steps_or_parties_are_compared_too(cluster):
     assert ledger.request_approval([first]).id == ledger.request_approval([first]).id
     assert code_of(ledger.request_approval, [second]) == "already_booked"
     assert ledger.request_approval([second], once="S-2").status == "approved"
+
+
+@pytest.mark.parametrize("is_draft_first", [False, True])
+def test_a_direct_trade_and_its_buyers_draft_settle_once(cluster, is_draft_first):
+    ledger, genesis = cluster.ledger(), cluster.consortium.genesis
+    if genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    host, port = cluster.address(cluster.nodes[0])
+    sale = {"seller": A, "buyer": B, "security": BOND, "quantity": 7, "price": f"9 {CASH}", "once": f"{is_draft_first}"}
+    with sync.connect(host=host, port=port, genesis=genesis, keys=[cluster.consortium.keypair(B)]) as buyer:
+        draft = ledger.sign(buyer.draft("trade", **sale))
+    if is_draft_first:
+        ledger.submit(draft).check()
+        assert code_of(ledger.trade, **sale) == "name_reused"
+    else:
+        ledger.trade(**sale).check()
+        assert ledger.submit(draft).reason.title == "key_reused"
+
+
+@pytest.mark.slow
+def test_a_request_from_before_the_upgrade_is_still_compared(p2pledger):
+    with sync.Cluster(1, seed=7, processes=False, index=False, rules=9) as cluster:
+        cluster.ledger().request_approval([transfer_call()])
+        assert p2pledger("network", "rules", "upgrade", "--wait", "-d", cluster.directory).code == 0
+        with sync.connect(cluster.directory) as ledger:
+            assert code_of(ledger.request_approval, [transfer_call()]) == "already_booked"

@@ -206,7 +206,7 @@ async def with_key(
     """
     from p2pledger.client.api.sending.idempotency import attach_key
     from p2pledger.client.api.sending.key_routes import find_conflicts, may_have_unheld_keys
-    from p2pledger.client.api.sending.outbox import digest_of
+    from p2pledger.primitives.schema.salts import digest_of
 
     if not once:
         return transaction
@@ -276,9 +276,9 @@ async def _finish_interrupted(
 
     ``new`` is the transaction that this run would send, and ``keypairs`` would sign it.
     """
-    from p2pledger.client.api.sending.outbox import digest_of
     from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.reasons import Reason
+    from p2pledger.primitives.schema.salts import digest_of
     from p2pledger.primitives.text.dates import time_text
 
     command = current_command()

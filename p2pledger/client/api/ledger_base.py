@@ -65,7 +65,6 @@ from p2pledger.client.api.sending.key_routes import (
     may_have_unheld_keys,
     require_not_held,
 )
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.batching import Batcher
@@ -83,6 +82,7 @@ from p2pledger.primitives.notation.parser import parse_operation, try_parse_oper
 from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of, number_text, parse_amount
 from p2pledger.primitives.text.display import html_table

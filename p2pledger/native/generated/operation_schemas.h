@@ -554,8 +554,9 @@ static const struct field FIELDS_49_0[] = {
     {FIELD_BYTES, 0, 0, 16},
     {FIELD_LIST, 1, 0, 16},
         {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 366},
 };
-static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 5, 0}, {NULL, 0, 0, 0}};
+static const struct schema SCHEMAS_49[] = {{FIELDS_49_0, 10, 6, 0}, {NULL, 0, 0, 0}};
 
 /* instruct */
 static const struct field FIELDS_50_0[] = {

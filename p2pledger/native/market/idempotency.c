@@ -196,12 +196,15 @@ static int has_index(const struct p2l_state *state, const uint8_t prefix[PREFIX]
     return has_uses(state, key);
 }
 
-/* Whether an approval request or a draft holds the key whose uses have this prefix. */
-static int is_held(const struct p2l_state *state, const uint8_t prefix[PREFIX])
+/* Whether an approval request or a draft holds the key whose uses have this prefix, at least against this content. */
+static int is_held(const struct p2l_state *state, const uint8_t prefix[PREFIX], const uint8_t content[DIGEST])
 {
     uint8_t key[ROW_KEY] = {HELD_KEY};
     struct p2l_span value;
     memcpy(key + 1, prefix + 5, DIGEST + 32);
+    if (p2l_state_get(state, SHARED, key, &value))
+        return 1;
+    memcpy(key + 1 + DIGEST + 32, content, DIGEST);
     return p2l_state_get(state, SHARED, key, &value);
 }
 
@@ -235,7 +238,7 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
     struct search search = {.state = state, .period = read_period(state), .has_expiry = place->rules_version >= GATE_KEYS_EXPIRE};
     uint8_t key[ROW_KEY];
     row_key(state, columns->data, row, search.period.number, key);
-    if (is_held(state, key))
+    if (is_held(state, key, once + 2 * DIGEST))
         return P2L_UNDECIDED;
     for (unsigned age = search.period.number > 0 ? 2 : 1; age-- > 0;) {
         p2l_store32(key + 1, (uint32_t)search.period.number - age);

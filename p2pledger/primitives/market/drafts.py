@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS, MAX_IDEMPOTENCY_DAYS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -142,11 +143,18 @@ class StampDraft(Operation):
     """The digest of an idempotency key of ``by``, which the draft uses up."""
     joint_owners: Annotated[tuple[Account, ...], within(0, MAX_JOINT_OWNERS), since(10)] = ()
     """Accounts that sign the draft. It also uses up the key of this group, whichever of them is its author."""
+    key_days: Annotated[int, within(0, MAX_IDEMPOTENCY_DAYS), since(10)] = 0
+    """The days for which a draft with a chosen key can settle, if the network's keys last as long; 0 means 5."""
 
     @property
     def expires_ms(self) -> int:
-        """The last moment at which the draft can settle. With ``has_chosen_key``, the key's lifetime limits it too."""
+        """The last moment at which the draft can settle. With ``has_chosen_key``, ``key_ends_ms`` limits it too."""
         return self.made_ms + STAMP_LIFETIME_DAYS * DAY_MS
+
+    @property
+    def key_ends_ms(self) -> int:
+        """With ``has_chosen_key``, the draft can settle only before this time."""
+        return self.made_ms + (self.key_days or DEFAULT_IDEMPOTENCY_DAYS) * DAY_MS
 
     @property
     def has_chosen_key(self) -> bool:

@@ -24,7 +24,6 @@ from p2pledger.client.api.drafting.drafts import Draft, posted_drafts_signed_by,
 from p2pledger.client.api.ledger_base import no_signers_error
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
 from p2pledger.client.api.sending.idempotency import attach_key
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.risks import accepting, parse_risks
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor
 from p2pledger.market.conditions.parties import customer_of, holder_of
@@ -38,6 +37,7 @@ from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.directory import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import OPTIONAL, schema_of
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 from p2pledger.primitives.text.typed_text import normalise_column_name
@@ -191,7 +191,7 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         *others, stamp = found.transaction.operations
         if once and isinstance(stamp, StampDraft):
-            keyed = *others, stamp_with_key(once, stamp.made_ms, signer, found.asked)
+            keyed = *others, stamp_with_key(errand.desk.genesis, once, stamp.made_ms, signer, found.asked)
             found = Draft(replace(found.transaction, operations=keyed), found.asked, names=found.names)
         proposer = guest_party(context.scope) or holder_of(context.read.books, signer)
         if is_supervisor(context.read.books, proposer):  # Nobody else may learn whose an account is.

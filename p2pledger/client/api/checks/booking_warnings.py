@@ -8,7 +8,6 @@ from itertools import product
 from typing import Final
 
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.errors import InvalidInput
@@ -16,6 +15,7 @@ from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft, encode_
 from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
 from p2pledger.primitives.responses.bookings import BookingWarning
 from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation, operation_name
 from p2pledger.primitives.text.display import escape_invisible
 

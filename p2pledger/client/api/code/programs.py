@@ -23,7 +23,6 @@ from p2pledger.client.api.preparing.party_cache import run_with_display
 from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
 from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.client.api.sending.idempotency import request_digest, warn_of_old_repeat
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.programs.values import Arguments
 from p2pledger.client.programs.values import Event as ProgramEvent
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -35,6 +34,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import DEFAULT_GAS
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.programs import ProgramRun
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.typed_text import normalise_number
 

@@ -37,7 +37,6 @@ from p2pledger.client.api.reading.signer_context import fetch_key_names, fetch_s
 from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.client.api.sending.idempotency import request_digest
 from p2pledger.client.api.sending.key_routes import request_salt_prefix, require_not_sent
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -76,6 +75,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import escape_invisible
@@ -255,7 +255,7 @@ class ApprovalQueue:
         if once and not first:
             await self._read(partial(require_not_sent, self.client, by, once))
         is_further = separate or (bool(once) and not is_key_automatic and once != _key_of_drafts(draft_ids))
-        if not (first or is_further or await self._is_in_force(Gate.EQUAL_STEPS)):
+        if not (first or is_further or Gate.EQUAL_STEPS.applies(self.client.genesis.rules)):
             await self._require_no_equal(by, [operations for _, operations in steps])
         for operations in () if first or separate else transactions:
             await self._read(partial(require_no_unattributed, self.client, operations, by))
@@ -272,7 +272,7 @@ class ApprovalQueue:
         return await self._read(partial(self.client.signing_clock.is_in_force, gate))
 
     async def _require_no_equal(self, by: bytes, steps: Sequence[Sequence[Operation]]) -> None:
-        """Do what the ledger does from rules version 10 on: refuse a step that equals a pending one."""
+        """Refuse a step that equals a pending one. The ledger compares only those posted from rules version 10 on."""
         numbers = {business_digest(by, operations): number for number, operations in enumerate(steps, 1)}
         for line in (await self.for_party(by)).lines:
             if line.by == by and line.pending_count and line.step_count <= _MAX_COMPARED_STEPS:

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.clocks import read_node_clock
 from p2pledger.client.api.sending.key_routes import find_requests
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.transactions import Open, Transfer
@@ -29,12 +28,14 @@ from p2pledger.primitives.market.drafts import (
 )
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS, time_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafting.drafts import Draft
+    from p2pledger.primitives.chain.genesis import Genesis
 
 Route: TypeAlias = Literal["file", "posting", "request"]
 
@@ -86,13 +87,18 @@ async def with_stamp(
         return operations
     if not once:
         return *operations, _stamp_without_key(operations, clock.time_ms)
-    return *operations, stamp_with_key(once, clock.time_ms, author, signers)
+    return *operations, stamp_with_key(client.genesis, once, clock.time_ms, author, signers)
 
 
-def stamp_with_key(once: str, now_ms: int, author: bytes, signers: Collection[bytes]) -> StampDraft:
-    """Return a stamp that uses up an idempotency key for its author, and for the draft's signers as a group."""
+def stamp_with_key(genesis: Genesis, once: str, now_ms: int, author: bytes, signers: Collection[bytes]) -> StampDraft:
+    """Return a stamp that uses up an idempotency key for its author, and for the draft's signers as a group.
+
+    Its days are those of the genesis. A vote can only raise them, so the ledger always remembers a key for as long.
+    """
     joint_owners = () if {*signers} == {author} else tuple(sorted(signers)[:MAX_JOINT_OWNERS])
-    return StampDraft(os.urandom(16), now_ms, author, key_digest(once), joint_owners)
+    return StampDraft(
+        os.urandom(16), now_ms, author, key_digest(once), joint_owners, genesis.parameters.idempotency_days
+    )
 
 
 def _stamp_without_key(operations: Sequence[Operation], now_ms: int) -> StampDraft:

@@ -23,7 +23,6 @@ from typing import Any, Final
 
 from p2pledger.engine.storage.files import write_output
 from p2pledger.primitives.applications.notation import call_text
-from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -39,7 +38,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Amount, Reference
 from p2pledger.primitives.schema.schemas import Operation, operation_name
-from p2pledger.primitives.text.dates import DAY_MS, time_text
+from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import escape_invisible, html_table
 
 MAX_DRAFT_BYTES: Final = 262_144
@@ -289,8 +288,7 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
             if owners := [escape_invisible(names.display_name(each)) for each in operation.joint_owners]:
                 rows.append(("once", f"and for all drafts of {' and '.join(owners)}"))
             if operation.has_chosen_key:
-                until = time_text(operation.made_ms + DEFAULT_IDEMPOTENCY_DAYS * DAY_MS)
-                rows.append(("settle before", f"{until}, unless this network's keys have another lifetime"))
+                rows.append(("settle before", time_text(min(operation.key_ends_ms, operation.expires_ms))))
             continue
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
         rows += [(f"   {field}", stated) for field, stated in field_rows(_display_fields(operation, names))]

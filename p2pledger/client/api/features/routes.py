@@ -17,7 +17,6 @@ from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.preparing.references import resolve_identifier
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.deliveries import TransactionIntent
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import Transfer
@@ -27,6 +26,7 @@ from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.routes import MAX_GIVEN_OFFERS, RouteLines
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of, amount_text
 

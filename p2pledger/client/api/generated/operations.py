@@ -2058,6 +2058,7 @@ class Operations(Generic[_T]):
         by: str | bytes | None = None,
         idempotency_key: str | bytes | None = None,
         joint_owners: str | Sequence[str | bytes] | None = None,
+        key_days: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Ends a draft's operations, so that they settle once, and not after a reorganisation of their assets."""

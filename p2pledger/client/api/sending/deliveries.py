@@ -39,7 +39,7 @@ from p2pledger.client.api.sending.idempotency import (
     is_use_live,
     warn_of_old_repeat,
 )
-from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry, digest_of
+from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry
 from p2pledger.client.api.sending.submissions import Submission, Submissions, split_into_messages
 from p2pledger.client.api.sending.tracking import track
 from p2pledger.engine.network.transport.session import Session
@@ -61,6 +61,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 
 _VALIDITY_BLOCKS: Final = 1_000

@@ -19,7 +19,6 @@ from p2pledger.client.api.outcomes import Outcome, created_record_id
 from p2pledger.client.api.preparing.expiry import DEADLINE_FIELDS, duration_ms
 from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.client.api.reading.shared_reads import ReadRequest, SharedReads
-from p2pledger.client.api.sending.outbox import digest_of
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once, key_digest, require_key
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
@@ -30,6 +29,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import number_text
 from p2pledger.primitives.text.dates import DAY_MS, time_text

@@ -25,7 +25,6 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from hashlib import sha256
 from operator import attrgetter
 from pathlib import Path
 from typing import Final
@@ -42,7 +41,7 @@ from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.salts import values_without_salt
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 
 _TRANSACTION_ENTRY: Final = 1
@@ -371,8 +370,3 @@ class Outbox:
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
-
-
-def digest_of(operations: Iterable[Operation]) -> bytes:
-    """Return a digest of operations that ignores their salts."""
-    return sha256(encode([*map(values_without_salt, operations)])).digest()

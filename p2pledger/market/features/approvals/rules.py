@@ -66,6 +66,8 @@ MAX_QUEUE_BYTES: Final = MAX_OPEN * MAX_DRAFT_BYTES
 _REQUEST_BYTES: Final = 4_096
 _STEP_BYTES: Final = 256
 _DELETED_PER_TASK: Final = 64
+_HASHED_BYTES_PER_UNIT: Final = 4_096
+"""How much of a step one unit of the budget for scheduled tasks decodes and hashes."""
 _MAX_EQUAL_REQUESTS: Final = 16
 _STEP_KEY: Final = Struct(">x32sH")
 """The row's kind, the request and the step's number."""
@@ -344,6 +346,7 @@ def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
     steps = list(islice(books.rows(ApprovalStep, ApprovalStep.prefix(reference)), _DELETED_PER_TASK))
     kept = islice(books.rows(ExecutedUniqueStep, ExecutedUniqueStep.prefix(reference)), _DELETED_PER_TASK)
     salts = [] if row.size_bytes else [ExecutedUniqueStep.salt_in(key) for key, _ in kept]
+    is_hashed = bool(row.ending) and block.has(Gate.EQUAL_STEPS)  # Deleting a step finds its ``StepBusiness``.
     if not row.ending:
         _finish_steps(books, block, row, row.pending_steps, "expired")
     elif steps or salts:
@@ -367,7 +370,8 @@ def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
             books.put(HeldKey, row.held_key, None)
         if row.is_complete:
             books.put(AccountApproval, AccountApproval.key(row.terms.by, row.terms.salt), None)
-    return 1 + (len(steps) + len(salts)) // 4
+    hashed_bytes = sum(len(data) for _, step in steps for data in step.operations) if is_hashed else 0
+    return 1 + (len(steps) + len(salts)) // 4 + hashed_bytes // _HASHED_BYTES_PER_UNIT
 
 
 def _claim_salt(books: Books, operation: AddApprovalStep, number: int) -> None:

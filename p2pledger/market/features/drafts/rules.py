@@ -25,6 +25,7 @@ from p2pledger.market.features.drafts.stamps import (
     StampDraftRule,
     ends_ms,
     find_settled,
+    key_claims,
     key_owners,
     require_unsettled,
 )
@@ -241,8 +242,8 @@ def _check_stamp(
     require_unsettled(books, operations)
     if stamp.by and len(stamp.idempotency_key) != DIGEST_BYTES:
         raise Refused(Reason.BAD_DRAFT, f"an idempotency key has {DIGEST_BYTES} bytes")
-    for owner in key_owners(books, stamp, (post.by,)):
-        require_free_key(books, block, owner, stamp.idempotency_key, stamp.made_ms)
+    for owner, content in key_claims(books, stamp, operations, (post.by,)) if stamp.by else ():
+        require_free_key(books, block, owner, stamp.idempotency_key, stamp.made_ms, content)
     if post.expires_ms >= (end_ms := ends_ms(books, block, stamp)):
         raise Refused(Reason.BAD_DRAFT, f"the deadline must be before {time_text(end_ms)}")
 

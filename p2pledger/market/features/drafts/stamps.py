@@ -6,10 +6,12 @@ draft by the hash of its operations. Nobody can use up that hash without the sig
 
 Two drafts that were prepared separately have different stamps. If they have the same idempotency key, the first to
 settle holds it until the other has expired (``idempotency/rules.py``). The ledger forgets a direct call's key after
-the key's lifetime, so a draft with a key of its author's choice lasts no longer than that.
+the key's lifetime, so a draft with a key of its author's choice lasts no longer than that. The stamp states its days
+too, since a vote for a longer lifetime must not revive a draft whose twin the ledger has forgotten.
 
 The key is its author's, who may be any of the signers. So the signers also hold it jointly: two machines with different
-key files then make drafts of which only one settles, while a buyer still uses up no key of its seller.
+key files then make drafts of which only one settles, while a buyer still uses up no key of its seller. A direct
+call's key is its first signer's, so each signer's key is also held against a call with exactly the draft's operations.
 
 The salt is random also with a key, so that nobody can guess a draft's hash and ask whether it has settled.
 
@@ -35,9 +37,16 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
 from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import STAMP_LIFETIME_DAYS, ExecuteDraft, StampDraft, encode_operations
+from p2pledger.primitives.market.drafts import (
+    STAMP_LIFETIME_DAYS,
+    ExecuteDraft,
+    StampDraft,
+    encode_operations,
+    without_stamp,
+)
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -63,8 +72,9 @@ class StampDraftRule:
     signed by   by, if it is given, and joint_owners
     needs       the last place in a transaction with other operations; a draft that has not settled by any route; a
                 date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
-                operations use; with by, an idempotency key that neither it nor the group of joint owners has used, and
-                a date within the key's lifetime unless the key begins with "ref:"
+                operations use; with by, an idempotency key that neither it nor the group of joint owners has used, nor
+                one of them for the same operations, and a date within key_days and the key's lifetime unless the key
+                begins with "ref:"
     changes     the draft has settled, and holds the key; the record's deletion is scheduled
     refuses     (already_done), bad_draft, draft_ended, key_reused
     """
@@ -93,16 +103,18 @@ class StampDraftRule:
             _, reorganised_ms = find_last_reorganisation(books, asset)
             if operation.made_ms < reorganised_ms:
                 raise Refused(Reason.DRAFT_ENDED, f"void after a reorganisation of {asset_text(asset)}")
-        owners = key_owners(books, operation)
-        for owner in owners:
-            require_free_key(books, block, owner, operation.idempotency_key, operation.made_ms)
+        claims = key_claims(books, operation, books.signed.transaction.operations if books.signed else ())
+        for owner, content in claims:
+            require_free_key(books, block, owner, operation.idempotency_key, operation.made_ms, content)
         if books.signed is None:  # A view that tries operations has no transaction.
             return
         *others, last = operations = books.signed.transaction.operations
         if not others or last != operation or any(isinstance(each, StampDraft) for each in others):
             raise Refused(Reason.BAD_DRAFT, "one stamp follows the draft's other operations")
         identity, until_ms = _identity(operations), operation.expires_ms
-        held_keys = tuple([HeldKey.key_of(books, owner, operation.idempotency_key) for owner in owners])
+        held_keys = tuple(
+            [HeldKey.key_of(books, owner, operation.idempotency_key, content) for owner, content in claims]
+        )
         for held_key in held_keys:
             books.put(HeldKey, held_key, HeldKey(books.signed.id, is_request=False))
         if held_keys:
@@ -113,7 +125,7 @@ class StampDraftRule:
 
 def ends_ms(books: Books, block: BlockContext, stamp: StampDraft) -> int:
     """Return the time before which a stamped draft can settle."""
-    key_ends_ms = stamp.made_ms + lifetime_ms(books, block)
+    key_ends_ms = min(stamp.key_ends_ms, stamp.made_ms + lifetime_ms(books, block))
     return min(stamp.expires_ms, key_ends_ms) if stamp.has_chosen_key else stamp.expires_ms
 
 
@@ -130,6 +142,22 @@ def key_owners(books: Books, stamp: StampDraft, asking: Container[bytes] | None 
     return [*dict.fromkeys(owners)]
 
 
+def key_claims(
+    books: Books, stamp: StampDraft, operations: Sequence[Operation], asking: Container[bytes] | None = None
+) -> list[tuple[bytes, bytes]]:
+    """Return the owners whose key a draft needs, each with the only content for which it does, or else b"".
+
+    The content is the one that a client states in a direct call of these operations.
+    """
+    owners = key_owners(books, stamp, asking)
+    claims = [(owner, b"") for owner in owners]
+    if operations and stamp.joint_owners:
+        content = digest_of(without_stamp(_without_route(operations)))[:DIGEST_BYTES]
+        others = sorted({signer_of(books, account) for account in stamp.joint_owners} - {*owners})
+        claims += [(account, content) for account in others if asking is None or account in asking]
+    return claims
+
+
 def find_settled(books: Books, operations: Sequence[Operation]) -> SettledDraft | None:
     is_stamped = bool(operations) and isinstance(operations[-1], StampDraft)
     return books.row(SettledDraft, SettledDraft.key(_identity(operations))) if is_stamped else None
@@ -142,9 +170,12 @@ def require_unsettled(books: Books, operations: Sequence[Operation]) -> None:
 
 
 def _identity(operations: Sequence[Operation]) -> bytes:
-    """Return the hash of a draft's operations, without those that only say by which route it came."""
-    own = [each for each in operations if not isinstance(each, ExecuteApproved | ExecuteDraft)]
-    return tagged_hash(POSTED_DRAFT_TAG, encode(encode_operations(own)))
+    return tagged_hash(POSTED_DRAFT_TAG, encode(encode_operations(_without_route(operations))))
+
+
+def _without_route(operations: Sequence[Operation]) -> list[Operation]:
+    """Return a draft's operations, without those that only say by which route it came."""
+    return [each for each in operations if not isinstance(each, ExecuteApproved | ExecuteDraft)]
 
 
 def find_last_reorganisation(books: Books, asset: bytes) -> tuple[str, int]:

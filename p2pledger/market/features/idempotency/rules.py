@@ -17,7 +17,8 @@ lie beyond that page is therefore indexed by its content. Keys with fewer uses n
 key that it has filled beyond the page takes no further call, which might repeat an unindexed one.
 
 From rules version 10 on, an approval request or a settled draft can *hold* a key. Both outlive a use, so a held key has
-a row of its own, which its holder deletes. While it exists, the key is refused on every route.
+a row of its own, which its holder deletes. While it exists, the key is refused on every route. A draft of several
+accounts holds the key of each further signer only against calls with its own content.
 A draft can be made within a use's lifetime and settle a lifetime later. So a use is also kept in a third period, which
 direct calls do not read.
 
@@ -107,7 +108,10 @@ class UsedContent(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class HeldKey(PartRow):
-    """The approval request that holds a key, or else the transaction of the draft that does, by key and owner."""
+    """The approval request that holds a key, or else the transaction of the draft that does, by key and owner.
+
+    If a content follows the owner, the key is held only against that content.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 163
@@ -116,8 +120,8 @@ class HeldKey(PartRow):
     is_request: bool
 
     @classmethod
-    def key_of(cls, books: Books, account: bytes, key: bytes) -> bytes:
-        return cls.key(key, signer_of(books, account))
+    def key_of(cls, books: Books, account: bytes, key: bytes, content: bytes = b"") -> bytes:
+        return cls.key(key, signer_of(books, account), content)
 
     @property
     def text(self) -> str:
@@ -202,19 +206,26 @@ def check_key(state: Readable, block: BlockContext, account: bytes, once: Once) 
     first, is_reused = find_first(books, block, signer_of(books, account), once, min(once.earliest_ms, block.time_ms))
     if first:
         return Reason.ALREADY_DONE, first.transaction.hex()
-    if block.has(Gate.HELD_KEYS) and (held := books.row(HeldKey, HeldKey.key_of(books, account, once.key))):
-        return Reason.KEY_REUSED, held.text
+    for content in (b"", once.content) if block.has(Gate.HELD_KEYS) else ():
+        if held := books.row(HeldKey, HeldKey.key_of(books, account, once.key, content)):
+            return Reason.KEY_REUSED, held.text
     return (Reason.KEY_REUSED, "") if is_reused else None
 
 
-def require_free_key(books: Books, block: BlockContext, account: bytes, key: bytes, at_ms: int) -> None:
-    """Refuse with ``key_reused`` if an account's key is held, or has a use that had not expired at ``at_ms``."""
-    if held := books.row(HeldKey, HeldKey.key_of(books, account, key)):
+def require_free_key(
+    books: Books, block: BlockContext, account: bytes, key: bytes, at_ms: int, content: bytes = b""
+) -> None:
+    """Refuse with ``key_reused`` if an account's key is held, or has a use that had not expired at ``at_ms``.
+
+    With ``content``, only a holder or a use with that content counts.
+    """
+    if held := books.row(HeldKey, HeldKey.key_of(books, account, key, content)):
         raise Refused(Reason.KEY_REUSED, held.text)
     current = int.from_bytes(live_periods(books)[-1])
     for number in range(max(0, current - _KEPT_PERIODS + 1), current + 1):
         page = read_uses(books, block, number.to_bytes(4), key, signer_of(books, account))
-        if live := drop_expired(books, block, page, min(at_ms, block.time_ms)):
+        uses = [use for use in page if not content or use.content == content]
+        if live := drop_expired(books, block, uses, min(at_ms, block.time_ms)):
             raise Refused(Reason.KEY_REUSED, f"transaction {live[0].transaction.hex()[:16]}")
         if len(page) == MAX_COMPARED_WITH_EXPIRY:  # A full page may hide a live use.
             raise Refused(Reason.KEY_REUSED)

@@ -12,6 +12,7 @@ from tests.market.features.approvals.requests import requesting
 from tests.market.features.drafts.drafts import posting, stamped
 from tests.market.market_world import CASH, DAY_MS, account, founded
 from tests.market.small_market import key
+from tests.market.trading import calendar
 
 ALICE, BOB = account("alice"), account("bob")
 RENT, FEE = Transfer(ALICE, BOB, CASH, 7), Transfer(ALICE, BOB, CASH, 8)
@@ -70,3 +71,19 @@ def test_a_separate_step_passes_and_hides_no_earlier_one():
     world.refuse("already_booked", request(world, [RENT]), "alice")
     world.do(rejection(first), "alice")
     world.do(request(world, [RENT]), "alice")
+
+
+def test_deleting_a_large_step_is_charged_by_its_size():
+    world = founded()
+    world.do(large := request(world, [calendar("LONG", holidays=tuple(range(30_000, 34_096)))]), "alice")
+    world.do(rejection(large), "alice")
+    assert world.wait_until(world.now_ms + 1).due.cost == 1 + len(large[1].operations[0]) // 4_096 > 1
+
+
+def test_a_step_from_before_the_upgrade_is_deleted_without_an_index_row():
+    world = founded(rules_version=9)
+    world.do(request(world, [RENT]), "alice")
+    world.rules_version = 10
+    world.do(request(world, [FEE]), "alice")
+    world.pass_days(9)
+    assert not world.version.scan(Table.DRAFTS)

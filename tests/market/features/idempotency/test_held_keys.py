@@ -9,13 +9,16 @@ from p2pledger.market.features.idempotency.rules import HeldKey, UsedKey
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
-from p2pledger.primitives.market.drafts import REFERENCE_KEY_PREFIX, ExecuteDraft, StampDraft
+from p2pledger.primitives.market.drafts import REFERENCE_KEY_PREFIX, ExecuteDraft, SignDraft, StampDraft
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.idempotency import KeyHolder
 from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.schema.salts import digest_of
+from tests.market.authority import release
 from tests.market.closing import close
 from tests.market.features.approvals.requests import requesting
 from tests.market.features.drafts.drafts import posting
-from tests.market.features.parties.customers import BROKER, open_sub, with_customer
+from tests.market.features.parties.customers import BROKER, open_sub, order_over, with_customer
 from tests.market.market_world import BOND, CASH, DAY_MS, account, founded
 from tests.market.reading.queries import seen
 from tests.market.small_market import key
@@ -217,3 +220,78 @@ def test_a_customer_does_not_learn_who_holds_its_brokers_key():
     world.do([Transfer(hers, BOB, BOND, 1), StampDraft(bytes(16), world.now_ms, BROKER, KEY)], "broker")
     holders = [seen(world, KeyHolder, "key_holder", hers, KEY, reader=name) for name in ("broker", "carol")]
     assert [bool(each.draft) for each in holders] == [True, False]
+
+
+SALE = Transfer(ALICE, BOB, BOND, 2), Transfer(BOB, ALICE, CASH, 9)
+
+
+def direct_sale(world, sale=SALE, seller="alice"):
+    """The call of a machine with both firms' keys. Its key is the seller's."""
+    body = SignedTransaction.decode(world.signed(sale, seller, "bob")).transaction
+    once = Once(KEY, bytes(16), digest_of(sale)[:16], True, b"", world.now_ms, world.now_ms)
+    return replace(body, once=once).sign([key(seller), key("bob")])
+
+
+def buyers_draft(world, sale=SALE):
+    return [*sale, StampDraft(bytes(16), world.now_ms, BOB, KEY, (sale[0].source, BOB))]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize("seller", ["alice", "broker"])
+def test_a_direct_sale_and_the_buyers_draft_of_it_settle_once(seller, step):
+    world = with_customer()
+    source = open_sub(world) if seller == "broker" else ALICE
+    sale = Transfer(source, BOB, BOND, 2), Transfer(BOB, source, CASH, 9)
+    both = direct_sale(world, sale, seller), world.signed(buyers_draft(world, sale), "bob", seller)
+    assert titles(world, *both[::step]) == ["ok", "key_reused"]
+    world.pass_days(66)
+    assert not [*world.books.rows(HeldKey)]
+
+
+def test_the_core_refuses_a_direct_sale_in_a_later_block():
+    world = founded()
+    world.do(buyers_draft(world), "bob", "alice")
+    assert titles(world, direct_sale(world)) == ["key_reused"]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_buyers_draft_and_another_call_of_its_seller_may_have_one_key(step):
+    world = founded()
+    assert titles(world, *[direct(world), world.signed(buyers_draft(world), "bob", "alice")][::step]) == ["ok", "ok"]
+
+
+def test_a_buyer_learns_of_its_sellers_call_only_once_the_seller_signs():
+    world = founded(rules_version=9)
+    assert titles(world, direct_sale(world)) == ["ok"]
+    world.rules_version = 10
+    close(world)
+    waiting = buyers_draft(world)
+    assert titles(world, world.signed(posting(world, *waiting), "alice")) == ["key_reused"]
+    world.do([post := posting(world, *waiting, by="bob"), SignDraft(post.id, BOB)], "bob")
+    assert titles(world, world.signed([ExecuteDraft(post.id, ALICE), *waiting], "alice")) == ["key_reused"]
+
+
+def test_a_draft_that_a_freeze_has_stopped_holds_no_key():
+    world = founded()
+    freeze = order_over(world, ALICE, Power.FREEZE)
+    assert titles(world, world.signed(waiting := buyers_draft(world), "bob", "alice")) == ["order_stops"]
+    world.do(release(freeze), "regulator", "court")
+    assert titles(world, direct_sale(world), world.signed(waiting, "bob", "alice")) == ["ok", "key_reused"]
+
+
+def test_a_longer_lifetime_of_keys_revives_no_draft():
+    world = founded()
+    waiting = draft(world)
+    assert titles(world, direct(world)) == ["ok"]
+    pass_busy_days(world, 18)
+    world.set_parameters(idempotency_days=30)
+    world.refuse("draft_ended", waiting, "alice")
+
+
+@pytest.mark.parametrize(("network_days", "stamp_days", "last_day"), [(9, 9, 9), (9, 0, 5), (9, 2, 2), (5, 9, 5)])
+def test_a_draft_lasts_for_the_shorter_of_its_own_and_the_networks_days(network_days, stamp_days, last_day):
+    world = founded()
+    world.set_parameters(idempotency_days=network_days)
+    for age_ms, reason in (last_day * DAY_MS, "draft_ended"), (last_day * DAY_MS - 60_000, "ok"):
+        stamp = replace(draft(world, age_ms)[-1], key_days=stamp_days)
+        assert titles(world, world.signed([PAYMENT, stamp], "alice")) == [reason]
