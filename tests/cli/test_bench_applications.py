@@ -7,6 +7,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.cluster.opening import AssetPlan
 from p2pledger.primitives.names import AssetKind
 from tests.lab import registry
+from tests.source.modules import REPOSITORY
 
 pytestmark = pytest.mark.slow
 
@@ -62,6 +63,18 @@ def test_load_calls_a_running_network(cluster, p2pledger_process, tmp_path):
     assert done.code == 0
     sales = {row["kind"]: row["transactions"] for row in done.values["kinds"]}["buy"]
     assert cluster.ledger("Mill").query("takings").value == registry.PRICE * sales
+
+
+def test_two_loads_of_single_calls_use_funded_signers_and_new_numbers(p2pledger_process, tmp_path):
+    tickets = f"{REPOSITORY}/examples/tickets.py:Tickets"
+    with sync.Cluster(1, application=tickets, holdings={"EUR@BANK": 10**6}) as own:
+        for out in "first", "second":
+            words = "bench", "load", "-d", own.directory, "--application", tickets, "--out", tmp_path / out
+            outcomes = {
+                row["outcome"]: row["transactions"] for row in p2pledger_process(*words, *SHORT).values["outcomes"]
+            }
+            assert outcomes.keys() == {"committed", "application_rejected"}
+            assert outcomes["committed"] > 140
 
 
 @pytest.mark.parametrize("command", ["finality", "size", "capacity", "tune --rate 100 --objective 500"])

@@ -301,7 +301,12 @@ class _Network:
             return RequestDesk(plan.workload, script, setup)
         # The state outlasts the run, so no other run or generator may get the same numbers.
         first_number = int(setup.tag[:8], 16) * _NUMBERS_APART
-        calls.use_network(list(self.remote.consortium.member_keys), (await setup.ledger.names()).decimals, first_number)
+        consortium = self.remote.consortium
+        members = list(consortium.member_keys)
+        if not calls.code.instance.workload_members:  # A cluster's validators and issuers hold nothing to pay with.
+            others = {*consortium.validators, *(each.depository for each in consortium.genesis.registers)}
+            members = [name for name in members if name not in others] or members
+        calls.use_network(members, (await setup.ledger.names()).decimals, first_number)
         setup.say(f"calling the network's application as {', '.join(calls.members)}, who pay from their own holdings")
         return CallDesk(plan.workload, calls, setup)
 
