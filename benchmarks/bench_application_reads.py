@@ -59,7 +59,8 @@ def _peak_mib() -> float:
 
 
 async def follow_events(application: str, count: int) -> bool:
-    async with p2pledger.Cluster(1, application=application, index=True) as cluster, cluster.ledger("alice") as ledger:
+    async with p2pledger.Cluster(1, application=application, index=True) as cluster:
+        ledger = await cluster.ledger("alice")
 
         async def emit(bursts: int) -> None:
             for _ in range(bursts):

@@ -54,7 +54,7 @@ class ApplicationEvents:
         self._after, self._names, self._until = after, event_names(names), until
         self._past_height: int | None = None
         """The height of the past state that is being read, if any."""
-        self._node_height = 0
+        self._node_height, self._times_restored = 0, client.times_restored
         self._is_cursor_checked = False
         self._unread = deque[ApplicationEvent]()
         self.stale: Staleness | None = None
@@ -80,10 +80,16 @@ class ApplicationEvents:
             except (CannotConnect, NodeRefused, ConnectionLost, StaleAnswer, TimedOut, RequestFailed) as error:
                 await self._outwait(error)
                 continue
+            if self._client.times_restored != self._times_restored:
+                what = "the network was restored to an earlier state, so it may use the numbers of events again"
+                raise InvalidInput(
+                    what, hint="Read the state with a query, and go on from there", code="foreign_cursor"
+                )
             self._set_staleness(None)
             numbers = [self._after, *(line.number for line in page.lines)]
-            if numbers != sorted(set(numbers)) or page.through < numbers[-1]:
-                raise PeerFault("the node has sent events out of order", code="malformed")
+            has_gap = not self._names and len(page.lines) != page.through - self._after
+            if has_gap or numbers != sorted(set(numbers)) or page.through < numbers[-1]:
+                raise PeerFault("the node has skipped events, or sent them out of order", code="malformed")
             last = self._until if isinstance(self._until, int) else page.through
             events, self._after = [event_of(line) for line in page.lines if line.number <= last], page.through
             if events:
