@@ -129,6 +129,7 @@ def test_a_call_goes_through_four_eyes_approval_once(cluster, run):
         draft = maker.draft_calls([Call("note", text="checked", pay={CASH: 7})], by="carol")
         request = maker.request_approval([draft])
         assert 'note(text="checked")' in request.text()
+        assert f"carol delivers 7 {CASH} to the application" in request.text()
         assert [total.amount for total in request.totals] == [7]
         assert maker.query("mine").value == []
         [number] = checker.call_values(checker.approve(checker.approval(request.id)).outcomes[1])

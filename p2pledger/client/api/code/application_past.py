@@ -17,7 +17,7 @@ from p2pledger.primitives.responses.queries import ViewAnswer
 
 _T = TypeVar("_T")
 _TIMEOUT_S: Final = 30.0
-_NO_INDEX_HINT: Final = "Set \"index\": true in a node's config.json, and restart that node ('p2pledger docs history')"
+_NO_INDEX_HINT: Final = "An application's earlier states and old events need one ('p2pledger docs history')"
 
 
 class PastStates:

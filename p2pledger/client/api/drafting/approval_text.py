@@ -158,6 +158,8 @@ class StepDescriber:
         terms = [_leg_text(leg, names) for leg in _legs_of(operation)]
         terms += self._price_terms(_legs_of(operation), names)
         omitted = {"salt", "legs"} if terms or isinstance(operation, Affirm) else {"salt"}
+        if isinstance(operation, CallApplication):
+            omitted.add("payments")
         if isinstance(operation, Instruct):
             name = f"{name} {escape_invisible(operation.own_reference)}".strip()
             omitted |= _implied_fields(operation)
@@ -211,6 +213,8 @@ def _total(leg: Leg | LegLine, count: int, names: Names) -> ApprovalTotal:
     deliverer, receiver = (escape_invisible(names.name_of(each) or each.hex()) for each in (leg.giver, leg.taker))
     amount = amount_of(leg.amount, names.decimals.get(leg.asset, 0))
     labels = [escape_invisible(names.display_name(each)) for each in (leg.giver, leg.taker)]
+    if leg.taker == APPLICATION_ACCOUNT:
+        labels[1] = "the application"
     asset = escape_invisible(names.asset_label(leg.asset))
     return ApprovalTotal(deliverer, receiver, asset_text(leg.asset), amount, count, labels[0], labels[1], asset)
 
