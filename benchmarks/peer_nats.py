@@ -66,14 +66,14 @@ async def _connect(system: str, address: str) -> AsyncIterator[tuple[Any, AsyncI
             yield node, node.subscribe("t")
 
 
-async def _publish(publish: Publish, count: int, rate: float, size_bytes: int) -> None:
+async def publish_at_rate(publish: Publish, count: int, rate: float, size_bytes: int, topic: str = "t") -> None:
     padding, start_s = os.urandom(size_bytes - _TIME.size), time.monotonic()
     for number in range(count):
         sent_s = start_s
         if rate:
             await anyio.sleep(max(0.0, start_s + number / rate - time.monotonic()))
             sent_s = min(time.monotonic(), start_s + number / rate + _TIMER_S)
-        await publish("t", _TIME.pack(sent_s) + padding)
+        await publish(topic, _TIME.pack(sent_s) + padding)
 
 
 async def _serve(system: str, address: str, pipe: Connection, size_bytes: int) -> None:
@@ -84,7 +84,7 @@ async def _serve(system: str, address: str, pipe: Connection, size_bytes: int) -
             is_publisher, count, rate = await anyio.to_thread.run_sync(pipe.recv)
             latencies_s: list[float] = []
             if is_publisher:
-                await _publish(node.publish, count, rate, size_bytes)
+                await publish_at_rate(node.publish, count, rate, size_bytes)
             while not is_publisher and len(latencies_s) < count:
                 [sent_s] = _TIME.unpack_from((await anext(messages)).data)
                 latencies_s.append(time.monotonic() - sent_s)
@@ -95,20 +95,20 @@ def _run_node(system: str, *arguments: Any) -> None:
     anyio.run(_serve, system, *arguments, backend="trio" if system in ("trio", "baseline") else "asyncio")
 
 
-def _receive(pipe: Connection, timeout_s: float = _TIMEOUT_S) -> Any:
+def receive_from(pipe: Connection, timeout_s: float = _TIMEOUT_S) -> Any:
     if not pipe.poll(timeout_s):
-        sys.exit("peer_nats: a process has lost messages, or does not answer")
+        sys.exit("a process has lost messages, or does not answer")
     return pipe.recv()
 
 
-def _start_server(stack: ExitStack) -> str:
+def start_server(stack: ExitStack) -> str:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     command = ["nats-server", "--addr", "127.0.0.1", "--port", str(port)]
     server = stack.enter_context(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
     stack.callback(server.kill)
     if not any("Server is ready" in line for line in server.stderr or ()):
-        sys.exit("peer_nats: nats-server did not start")
+        sys.exit("nats-server did not start")
     return f"127.0.0.1:{port}"
 
 
@@ -118,7 +118,7 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
             pipe.send((pipe is publisher, count, rate))
         latencies_ms = []
         for pipe in pipes:
-            latencies_s, written_bytes[pipe] = _receive(pipe, _TIMEOUT_S + seconds)
+            latencies_s, written_bytes[pipe] = receive_from(pipe, _TIMEOUT_S + seconds)
             latencies_ms += [1_000 * each for each in latencies_s]
         return latencies_ms
 
@@ -137,7 +137,7 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
         if system == "baseline":  # A spawned process takes this path before its imports.
             sys.path.insert(0, str(options.baseline.resolve()))
             stack.callback(sys.path.pop, 0)
-        address, context = _start_server(stack) if system == "nats" else "", multiprocessing.get_context("spawn")
+        address, context = start_server(stack) if system == "nats" else "", multiprocessing.get_context("spawn")
         for _ in range(options.nodes):
             publisher, far_end = context.Pipe()
             process = context.Process(target=_run_node, args=(system, address, far_end, options.size))
@@ -145,7 +145,7 @@ def _measure(system: str, options: argparse.Namespace) -> dict[str, float]:
             stack.callback(process.join)
             stack.callback(process.kill)
             assert process.pid is not None
-            pipes[publisher], own_address = process.pid, _receive(publisher)
+            pipes[publisher], own_address = process.pid, receive_from(publisher)
             address = address or own_address
         time.sleep(1)  # The last nodes find their peers.
         run(round(options.rate[0] * (2 if seconds else 0.5)), options.rate[0])

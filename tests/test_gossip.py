@@ -18,7 +18,7 @@ import anyio
 import pytest
 
 from p2pledger import Keypair, SignerFailed, gossip
-from p2pledger.engine.gossip import streams, transport
+from p2pledger.engine.gossip import draining, streams, transport
 from p2pledger.primitives.errors import InvalidInput
 from tests.polling import await_until
 
@@ -615,6 +615,8 @@ def small_queues(monkeypatch):
         monkeypatch.setattr(transport, name, limit._replace(queue_bytes=limit.queue_bytes // 5))
     monkeypatch.setattr(transport, "_PUSH_LIMIT_BYTES", transport._PUSH_LIMIT_BYTES // 5)
     monkeypatch.setattr(streams, "WINDOW_BYTES", streams.WINDOW_BYTES // 5)
+    for name in "_WAVE_BYTES", "_MAX_UNDRAINED_BYTES":
+        monkeypatch.setattr(draining, name, getattr(draining, name) // 5)
 
 
 async def report_of(process):
@@ -625,33 +627,36 @@ async def report_of(process):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
+@pytest.mark.parametrize(("size", "buffered_bytes"), [(25_000, 13_000_000), (100_000, 3_000_000)])
 @on_both_loops
-async def test_a_publisher_waits_for_a_node_two_hops_away(small_queues):
+async def test_a_publisher_waits_for_a_node_two_hops_away(size, buffered_bytes, small_queues):
+    count = 40_000_000 // size
+
     async def publish():
-        for _ in range(400):
-            await origin.publish("t", bytes(100_000))
+        for _ in range(count):
+            await origin.publish("t", bytes(size))
         await origin.publish("t", b"end")
 
     async with chain(2) as (origin, middle), frozen_receiver(middle.address) as process:
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(publish)
-            published = None
+            published = await await_until(lambda: origin.counters.published > buffered_bytes // size)
             while published != (published := origin.counters.published):  # noqa: ASYNC110
                 await anyio.sleep(0.3)
-            assert 130 < published < 400
+            assert buffered_bytes // size < published < count
             process.send_signal(signal.SIGCONT)
-        assert await report_of(process) == ["400", "0", "[]"]
+        assert await report_of(process) == [str(count), "0", "[]"]
         assert origin.counters.dropped_frames == middle.counters.dropped_frames == 0
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
-@pytest.mark.parametrize(("slow_peers", "count"), [("wait", 400), ("skip", 160)])
+@pytest.mark.parametrize(("slow_peers", "count"), [("wait", 1_600), ("skip", 640)])
 async def test_a_frozen_peer_is_left_behind_and_fetches_what_the_window_holds(slow_peers, count, caplog, small_queues):
     async with chain(2, slow_peers=slow_peers) as (origin, middle), frozen_receiver(middle.address) as process:
         for _ in range(count):
-            await origin.publish("t", bytes(100_000))
-            await await_until(lambda: middle.counters.received, lambda count: count > origin.counters.published - 20)
+            await origin.publish("t", bytes(25_000))
+            await await_until(lambda: middle.counters.received, lambda count: count > origin.counters.published - 80)
         await origin.publish("t", b"end")
         await await_until(lambda: middle.counters.received, lambda found: found > count)
         assert middle.counters.dropped_frames > 0
@@ -659,7 +664,21 @@ async def test_a_frozen_peer_is_left_behind_and_fetches_what_the_window_holds(sl
         assert "is full" in caplog.text
         process.send_signal(signal.SIGCONT)
         _, missing, _ = await report_of(process)
-        assert int(missing) in (range(100, 170) if count > 230 else [0]), "the queue holds 100, and the window 130"
+        assert int(missing) in (range(400, 680) if count > 920 else [0]), "the queue holds 400, and the window 520"
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+@pytest.mark.parametrize("slow_peers", ["wait", "skip"])
+async def test_a_frozen_subscriber_of_large_messages_is_left_behind(slow_peers, small_queues):
+    async with chain(2, slow_peers=slow_peers) as (origin, middle), frozen_receiver(middle.address) as process:
+        for _ in range(200):
+            await origin.publish("t", bytes(100_000))
+        await origin.publish("t", b"end")
+        await await_until(lambda: middle.counters.received > 200)
+        process.send_signal(signal.SIGCONT)
+        _, missing, _ = await report_of(process)
+        assert int(missing) in range(65, 75), "the origin's window holds 133"
 
 
 @pytest.mark.slow
@@ -670,8 +689,8 @@ async def test_frozen_peers_are_awaited_together_and_reported_at_the_end(monkeyp
     async with AsyncExitStack() as processes, gossip.listen() as node:
         for _ in range(2):
             await processes.enter_async_context(frozen_receiver(node.address))
-        for _ in range(4):
-            await node.publish("t", bytes(4 * MIB))
+        for _ in range(512):
+            await node.publish("t", bytes(32_000))
     one, other = [record.created for record in caplog.records if "has read nothing" in record.message]
     assert other - one < 0.5
     assert caplog.text.count("has not confirmed") == 2
@@ -682,11 +701,12 @@ async def test_frozen_peers_are_awaited_together_and_reported_at_the_end(monkeyp
 @pytest.mark.usefixtures("new_interpreters")
 async def test_frames_queued_for_a_peer_that_dies_are_reported(caplog):
     async with gossip.listen() as node, frozen_receiver(node.address) as process:
-        await node.publish("t", bytes(4 * MIB))
+        for _ in range(256):
+            await node.publish("t", bytes(16_000))
         await anyio.sleep(0.2)
         process.kill()
         await await_until(lambda: node.counters.dropped_frames)
-    assert node.counters.dropped_frames < 70
+    assert node.counters.dropped_frames < 200
     assert caplog.text.count("frames unsent") == 1
 
 

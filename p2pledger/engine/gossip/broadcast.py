@@ -22,9 +22,10 @@ from dataclasses import dataclass, field
 from itertools import chain, pairwise
 from typing import Final
 
+from p2pledger.engine.gossip.bodies import Bodies
 from p2pledger.engine.gossip.control import MAX_ITEMS, Extents, Fetch, Fetched, LinkStatus, Offers, Prune, Rejected
 from p2pledger.engine.gossip.duplicates import merge_ranges
-from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES
+from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, LARGE_MESSAGE_BYTES
 from p2pledger.engine.gossip.fetching import Fetcher
 from p2pledger.engine.gossip.links import KEY_BYTES, Links, link_id
 from p2pledger.engine.gossip.streams import (
@@ -36,8 +37,7 @@ from p2pledger.engine.gossip.streams import (
     Stream,
     Streams,
 )
-from p2pledger.engine.network.relay import split_payload
-from p2pledger.primitives.chain.messages import MAX_SMALL_PAYLOAD_BYTES, Message, Payload
+from p2pledger.primitives.chain.messages import MAX_SMALL_PAYLOAD_BYTES, Message
 from p2pledger.primitives.errors import PeerFault
 
 FAN_OUT: Final = 8
@@ -72,7 +72,10 @@ class _Peer:
 class Broadcast:
     """One node's part in all trees. Call ``flush`` after a group of other calls."""
 
-    def __init__(self, links: Links, streams: Streams, warn: Callable[[str, str], None], now_ms: int) -> None:
+    def __init__(
+        self, links: Links, streams: Streams, bodies: Bodies, warn: Callable[[str, str], None], now_ms: int
+    ) -> None:
+        self._bodies = bodies
         self._links = links
         self._streams = streams
         self._warn = warn
@@ -116,8 +119,7 @@ class Broadcast:
     def spread(self, stream: Stream, envelope: StoredEnvelope, source: bytes, served: Container[bytes]) -> None:
         """Store, push and offer a new envelope. ``served`` are the key prefixes to which its origin has sent it."""
         origin = link_id(stream.id[:KEY_BYTES], stream.id[KEY_BYTES:].hex())
-        numbers, end, now_ms, data = envelope
-        frames: tuple[Message, ...] = ()
+        numbers, end, now_ms, _ = envelope
         is_waking = not stream.stored and numbers[0] > 0
         is_growing = not stream.stored or self.fetcher.is_fetching(stream)
         if source in self.peers:
@@ -128,12 +130,10 @@ class Broadcast:
                 continue
             if is_waking and stream.end_before(peer.started_ms) == numbers[0]:
                 peer.extents[stream.id] = None  # Otherwise the peer would wait for the earlier numbers.
-                self._send_offers(link, now_ms)
+                self.send_offers(link, now_ms)
             is_served = link[:KEY_PREFIX_BYTES] in served
             if link in stream.children or (peer.wants_all and not is_served):
-                frames = frames or _to_frames(data)
-                self._links.push(link, frames)
-                if len(frames) == 1:  # A receiver may lack the room to assemble a larger one.
+                if self._push(link, stream, envelope) <= MAX_SMALL_PAYLOAD_BYTES:  # A larger one may find no room.
                     continue
             elif is_growing and not is_served:
                 peer.is_urgent = True
@@ -202,14 +202,14 @@ class Broadcast:
                 if first := next((numbers for numbers, _, at_ms, _ in stream.stored if at_ms >= since_ms), None):
                     start = min(first[0], stream.first_since(peer.started_ms))
                     peer.offer(stream, start, stream.stored_end)
-            self._send_offers(link, now_ms, is_last=self.is_stopping)
+            self.send_offers(link, now_ms, is_last=self.is_stopping)
 
     def request_confirmation(self, link: bytes, now_ms: int) -> range:
         """Make a peer fetch the own messages that it lacks, and ping it. Return the offered numbers."""
         own, peer = self._streams.own, self.peers[link]
         if numbers := self._streams.own_since(peer.started_ms):
             peer.offer(own, numbers.start, numbers.stop)
-        self._send_offers(link, now_ms, is_last=True)
+        self.send_offers(link, now_ms, is_last=True)
         return numbers
 
     def search(self, stream: Stream, first: int) -> None:
@@ -230,15 +230,24 @@ class Broadcast:
         """Push the own envelopes that a peer may not have had time to fetch, before its link is closed."""
         own, peer = self._streams.own, self.peers.get(link)
         if peer is not None and not peer.wants_all and link not in own.children:
-            for _, _, arrived_ms, data in own.stored:
-                if arrived_ms >= max(peer.started_ms, now_ms - 2 * _MAX_OFFER_DELAY_MS):
-                    self._links.push(link, _to_frames(data))
+            for envelope in own.stored:
+                if envelope[2] >= max(peer.started_ms, now_ms - 2 * _MAX_OFFER_DELAY_MS):
+                    self._push(link, own, envelope)
+
+    def push_bodies(self, link: bytes, start: int, since_ms: int) -> None:
+        """Push the own bodies from a number and a time on, to a peer that will not be able to ask for them."""
+        own, peer = self._streams.own, self.peers.get(link)
+        if peer is not None and self._links.takes_notices(link):
+            start = max(start, self._streams.own_since(max(since_ms, peer.started_ms)).start)
+            for number, data in own.bodies.items():
+                if number >= start:
+                    self._links.push(link, own.id, data)
 
     def stop(self, now_ms: int) -> None:
         """Let all peers fetch what they lack. They have done so when ``Links`` has no unanswered ping."""
         self.is_stopping = True
         for link in self.peers:
-            self._send_offers(link, now_ms, is_last=True)
+            self.send_offers(link, now_ms, is_last=True)
 
     def flush(self, now_ms: int, is_discovered: Callable[[bytes], bool]) -> None:
         """Send changed flags and urgent offers. A discovered peer does not depend on this node as its relay."""
@@ -254,7 +263,7 @@ class Broadcast:
         if self._has_urgent_offers:
             self._has_urgent_offers = False
             for link in self._links.shuffle(link for link, peer in self.peers.items() if peer.is_urgent)[:FAN_OUT]:
-                self._send_offers(link, now_ms)
+                self.send_offers(link, now_ms)
 
     def tick(self, now_ms: int) -> None:
         self._streams.expire(now_ms)
@@ -270,9 +279,18 @@ class Broadcast:
             is_due = peer.is_urgent or quota > 0 or idle_ms >= _MAX_OFFER_DELAY_MS
             if (has_news and is_due) or idle_ms >= _KEEPALIVE_MS:
                 quota -= has_news
-                self._send_offers(link, now_ms)
+                self.send_offers(link, now_ms)
         self._share_rejections(list(self._new_rejections))
         self._check_suspected_losses(now_ms)
+
+    def _push(self, link: bytes, stream: Stream, envelope: StoredEnvelope) -> int:
+        """Push an envelope, and return its size. A peer that knows no notices gets their bodies instead."""
+        numbers, end, _, data = envelope
+        if end in stream.notice_sources and not self._links.takes_notices(link):
+            self._bodies.serve(link, stream, numbers)
+            return sum(len(stream.bodies.get(number, b"")) or LARGE_MESSAGE_BYTES for number in numbers)
+        self._links.push(link, stream.id, data)
+        return len(data)
 
     def _share_rejections(self, keys: list[tuple[Stream, bool]]) -> None:
         for stream, is_own in keys:
@@ -289,7 +307,7 @@ class Broadcast:
             for link in links:
                 self._links.send(link, message)
 
-    def _send_offers(self, link: bytes, now_ms: int, *, is_last: bool = False) -> None:
+    def send_offers(self, link: bytes, now_ms: int, *, is_last: bool = False) -> None:
         peer, extents = self.peers[link], []
         for stream in filter(None, map(self._streams.by_id.get, peer.extents)):
             if stream.end:
@@ -316,12 +334,12 @@ class Broadcast:
             if request.grafts:
                 stream.children.add(link)
             peer.served_bytes += OVERHEAD_BYTES
-            for numbers, end, _, data in stream.select(request.ranges):
+            for envelope in stream.select(request.ranges):
+                numbers, end, _, _ = envelope
                 if peer.served_bytes > WINDOW_BYTES:
                     peer.offer(stream, numbers[0], stream.stored_end)
                     break
-                peer.served_bytes += len(data) + OVERHEAD_BYTES
-                self._links.push(link, _to_frames(data))
+                peer.served_bytes += self._push(link, stream, envelope) + OVERHEAD_BYTES
                 if stream is self._streams.own and end in self._streams.unsent_ends:
                     self._streams.unsent_ends.remove(end)
                     self.sent_late += len(numbers)
@@ -371,12 +389,6 @@ class Broadcast:
                 self.search(stream, stream.start)
             else:
                 self.report_losses(stream)
-
-
-def _to_frames(data: bytes) -> tuple[Message, ...]:
-    if len(data) <= MAX_SMALL_PAYLOAD_BYTES:  # This saves the hash for an id.
-        return (Payload(0, data),)
-    return split_payload(0, data)[1]
 
 
 def _check_ranges(ranges: Sequence[tuple[int, int]]) -> None:

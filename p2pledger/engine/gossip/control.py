@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
 from p2pledger.primitives.chain.messages import Addresses, Message
@@ -123,6 +124,62 @@ class CutOff(Message):
     streams: Annotated[tuple[StreamId, ...], within(1, MAX_ITEMS)]
 
 
+@dataclass(frozen=True, slots=True)
+class WantBodies(Message):
+    """Requests the bodies of these large messages. With ``seeks`` it asks only whether the receiver can get them."""
+
+    type: ClassVar[int] = 111
+    stream: StreamId
+    numbers: Annotated[tuple[int, ...], within(1, MAX_ITEMS)]
+    seeks: bool
+
+
+class BodyState(IntEnum):
+    """What a node can say of a body that it does not send."""
+
+    FOUND = 0
+    UNKNOWN = 1
+    GONE = 2
+    """The origin no longer has it."""
+    REJECTED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class BodyAnswer(Message):
+    """Answers ``WantBodies`` with a ``BodyState``."""
+
+    type: ClassVar[int] = 112
+    stream: StreamId
+    numbers: Annotated[tuple[int, ...], within(1, MAX_ITEMS)]
+    state: Annotated[int, within(0, max(BodyState).value)]
+
+
+@dataclass(frozen=True, slots=True)
+class Drain(Message):
+    """Asks for ``Drained`` once the subscribers beyond the receiver have the messages below ``end``.
+
+    With ``is_last`` the origin is stopping.
+    """
+
+    type: ClassVar[int] = 113
+    stream: StreamId
+    token: int
+    end: int
+    is_last: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Drained(Message):
+    """Answers the ``Drain`` with this token."""
+
+    type: ClassVar[int] = 114
+    stream: StreamId
+    token: int
+
+
+_BODY_TYPES: Final = WantBodies, BodyAnswer, Drain, Drained
 _BROADCAST_TYPES: Final = LinkStatus, Offers, Extents, Fetch, Fetched, Prune, Rejected, CutOff
 _MEMBERSHIP_TYPES: Final = Introduce, Evict, Goodbye, Addresses
-CONTROL_TYPES: Final[dict[int, type[Message]]] = {kind.type: kind for kind in (*_BROADCAST_TYPES, *_MEMBERSHIP_TYPES)}
+CONTROL_TYPES: Final[dict[int, type[Message]]] = {
+    kind.type: kind for kind in (*_BROADCAST_TYPES, *_BODY_TYPES, *_MEMBERSHIP_TYPES)
+}

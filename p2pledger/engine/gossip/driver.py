@@ -15,7 +15,7 @@ from p2pledger.engine.gossip.envelope import RUN_ID_BYTES, Message
 from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.loops import current_loop
 from p2pledger.engine.gossip.mesh import Mesh, PeerEvent
-from p2pledger.engine.gossip.subscription import Inbox, Signal
+from p2pledger.engine.gossip.subscription import Inbox, Signal, Subscriptions
 from p2pledger.engine.gossip.transport import LOG, Transport
 from p2pledger.engine.network.events import OBSERVER, Event, TimerFired
 from p2pledger.engine.network.handshake import LocalIdentity
@@ -43,6 +43,7 @@ class Driver:
         peers: Sequence[Address],
         discover: bool,
         waits: bool,
+        max_peer_bytes_per_s: int | None = None,
         is_ordered: bool = True,
     ) -> None:
         network_hash, run_id = tagged_hash(GOSSIP_NETWORK_TAG, network.encode()), os.urandom(RUN_ID_BYTES)
@@ -55,12 +56,20 @@ class Driver:
         self._confirming_since_ms: int | None = None
         self.has_delivered = False
         """Whether a subscription has got a message since ``schedule_send``."""
+        self.waits = waits
+        self.subscriptions = Subscriptions()
         self.mesh = Mesh(
-            network_hash, keypair, run_id, validate=guarded, warn=self._warn, now_ms=_now_ms(), is_ordered=is_ordered
+            network_hash,
+            keypair,
+            run_id,
+            validate=guarded,
+            is_subscribed=self.subscriptions.includes,
+            warn=self._warn,
+            now_ms=_now_ms(),
+            is_ordered=is_ordered,
         )
         self.loop = current_loop()
-        self.transport = Transport(identity, self, self.loop, waits=waits)
-        self.inboxes: dict[str, list[Inbox[Message]]] = {}
+        self.transport = Transport(identity, self, self.loop, waits=waits, max_bytes_per_s=max_peer_bytes_per_s)
         self.peer_inboxes: list[Inbox[PeerEvent]] = []
         self.changed = Signal()
         self.port = 0
@@ -154,17 +163,15 @@ class Driver:
         self.is_open, self.has_stopped = False, True
         self.mesh.discard_queue()
         self._deliver(self.mesh.release_held())
-        for inboxes in self.inboxes.values():
-            for inbox in inboxes:
-                inbox.close(self.failure)
+        self.subscriptions.close(self.failure)
         for peer_inbox in self.peer_inboxes:
             peer_inbox.close(self.failure)
         self.changed.wake()
 
     def _deliver(self, messages: Iterable[Message]) -> None:
-        missed = 0
+        missed, inboxes_of = 0, self.subscriptions.inboxes_of
         for message in messages:
-            for inbox in self.inboxes.get(message.topic, ()):
+            for inbox in inboxes_of(message.topic):
                 missed += inbox.put(message, len(message.data))
                 self.has_delivered = True
         if missed:
@@ -180,8 +187,11 @@ class Driver:
     def _collect_effects(self, now_ms: int) -> list[Effect]:
         self.changed.wake()
         self._report_peers()
+        effects = self.mesh.take_effects(now_ms)
         links, since_ms = self.mesh.links, self._confirming_since_ms
-        if since_ms is not None:
+        if since_ms is not None and not self.mesh.draining.is_idle:
+            self._confirming_since_ms = now_ms  # The wave has its own limits, and may end with a ping.
+        elif since_ms is not None:
             deadline_ms = min(max(since_ms, links.last_progress_ms) + _CONFIRM_TIMEOUT_MS, since_ms + MAX_AGE_MS)
             if not links.unanswered_pings or now_ms > deadline_ms:
                 for link in links.unanswered_pings:
@@ -190,7 +200,7 @@ class Driver:
                 links.unanswered_pings.clear()
                 self._confirming_since_ms = None
                 self.loop.notify(self.transport.mark_confirmed)
-        return self.mesh.take_effects(now_ms)
+        return effects
 
     def _run_callback(self, name: str, callback: Callable[[_T], object], argument: _T) -> bool:
         """Call one of the application's callbacks, and return its boolean result.

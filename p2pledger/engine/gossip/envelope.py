@@ -2,11 +2,14 @@
 
 The signature covers the digest of each message rather than its bytes. A node that rejects one message can therefore
 replace it by its digest and still relay the others.
+
+A large message is signed twice under the same number: in an envelope of its own, its *body*, and as an entry of a
+*notice*, which has its size in place of its data.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from dataclasses import replace
 from hashlib import sha256
 from typing import Final
@@ -19,16 +22,24 @@ from p2pledger.primitives.keys import Keypair
 
 MAX_MESSAGE_BYTES: Final = 4 * 1_048_576
 """The most data in one message, and in one envelope."""
+LARGE_MESSAGE_BYTES: Final = 32_768
+"""From this size on, a message's data moves only towards subscribers. No two such messages would share an envelope."""
 MAX_TOPIC_BYTES: Final = 255
 MAX_ENTRIES: Final = 1_024
 MAX_RECIPIENTS: Final = 64
 KEY_PREFIX_BYTES: Final = 8
 RUN_ID_BYTES: Final = 8
+ENTRY_BYTES: Final = 8
+"""The approximate encoding overhead of one message."""
+_SHARED_BYTES: Final = 60_000
+"""Messages share an envelope up to this size, which fits one piece of the relay."""
+_MAX_NOTICE_ENTRIES: Final = 32
+"""A notice of this many entries needs no pieces."""
 _VERSION: Final = 1
 _MAX_ENVELOPE_BYTES: Final = MAX_MESSAGE_BYTES + MAX_ENTRIES * (MAX_TOPIC_BYTES + 64)
 
-Entry = tuple[str, bytes] | bytes
-"""The topic and data of a message, or the digest of a message that a relaying node has removed."""
+Entry = tuple[str, bytes] | tuple[str, int] | bytes
+"""A message's topic and data, a large message's topic and size, or the digest of an entry that a relay has removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +71,10 @@ class Envelope:
     recipients: tuple[bytes, ...]
     entries: tuple[Entry, ...]
     signature: bytes = b""
+
+    @property
+    def is_notice(self) -> bool:
+        return next((type(entry[1]) is int for entry in self.entries if type(entry) is tuple), False)
 
     def signed_bytes(self, network: bytes) -> bytes:
         """Return the bytes that the origin signs. ``network`` is the hash of the network's name."""
@@ -94,6 +109,8 @@ class Envelope:
             fields.array("entries", most=MAX_ENTRIES),
             fields.binary("signature", 64),
         )
+        if all(map(_is_size_or_digest, envelope.entries)):
+            return envelope
         if sum(map(_data_bytes, envelope.entries)) > MAX_MESSAGE_BYTES:
             raise PeerFault(f"an envelope has more than {MAX_MESSAGE_BYTES} bytes of data", code="too_large")
         return envelope
@@ -102,8 +119,30 @@ class Envelope:
         return _VERSION, self.origin, self.run_id, self.first, self.time_ms, self.recipients
 
 
+def split_into_envelopes(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes], ...]]:
+    """Split messages into groups: small ones that share an envelope, or large ones that share a notice."""
+    start, size_bytes, was_large = 0, 0, False
+    for index, (topic, data) in enumerate(queue):
+        entry_bytes, is_large = len(topic) + len(data) + ENTRY_BYTES, len(data) >= LARGE_MESSAGE_BYTES
+        if is_large:
+            is_full = index - start == _MAX_NOTICE_ENTRIES
+        else:
+            is_full = size_bytes + entry_bytes > _SHARED_BYTES or index - start == MAX_ENTRIES
+        if index > start and (is_full or is_large != was_large):
+            yield tuple(queue[start:index])
+            start, size_bytes = index, 0
+        size_bytes, was_large = size_bytes + entry_bytes, is_large
+    yield tuple(queue[start:])
+
+
 def _digest(entry: Entry) -> bytes:
     return entry if isinstance(entry, bytes) else sha256(encode(entry)).digest()
+
+
+def _is_size_or_digest(entry: object) -> bool:
+    if type(entry) is tuple and len(entry) == 2 and type(entry[1]) is int:
+        return 0 <= entry[1] <= MAX_MESSAGE_BYTES and _data_bytes((entry[0], b"")) == 0
+    return type(entry) is bytes and len(entry) == 32
 
 
 def _data_bytes(entry: object) -> int:

@@ -11,12 +11,15 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final, TypeVar
 
-from p2pledger.engine.gossip.control import CONTROL_TYPES
+from p2pledger.engine.gossip.control import CONTROL_TYPES, Evict, Goodbye
+from p2pledger.engine.gossip.streams import WINDOW_MS
 from p2pledger.engine.network.effects import Disconnect, Send
 from p2pledger.engine.network.events import Event, Received, SessionClosed, SessionOpened
-from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay
+from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Outgoing, Relay, split_payload
 from p2pledger.engine.node.effects import Effect
+from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.messages import (
+    MAX_SMALL_PAYLOAD_BYTES,
     HavePayloads,
     MeshLink,
     Message,
@@ -28,6 +31,7 @@ from p2pledger.primitives.chain.messages import (
     WantPayload,
     decode_message,
 )
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
 _T = TypeVar("_T")
@@ -38,10 +42,28 @@ LEFT: Final = "left"
 _TYPES: Final = CONTROL_TYPES | {
     kind.type: kind for kind in (Ping, Pong, Payload, PayloadHead, Piece, HavePayloads, WantPayload, MeshLink)
 }
-_REVISION: Final = 2
-"""The value of a ping. A node of 0.7.0 sends all control messages only to peers that state it."""
+BODIES: Final = b"bodies"
+"""The lane of the bodies that peers have asked for. Each stream's id is a lane too."""
+_REVISION: Final = 3
+"""The value of a ping. Nodes of 0.7.0 have revision 2, and know no notices."""
+_MAX_LOST_LINKS: Final = 1_024
 _KEEPALIVE_PONG: Final = Pong(1)
 """An unsolicited pong. It tells a neighbour that awaits the answer to its ping that this node is slow, not frozen."""
+
+
+@dataclass(frozen=True, slots=True)
+class Push(Effect):
+    """An envelope for one session. It may be dropped if the queue is full. ``outbox.py`` explains the lanes."""
+
+    session: int
+    lane: bytes
+    data: bytes
+
+
+def to_payloads(data: bytes) -> list[bytes]:
+    """Return the encoded messages of the relay that carry an envelope."""
+    is_small = len(data) <= MAX_SMALL_PAYLOAD_BYTES  # This saves the hash for an id.
+    return [message.encode() for message in ((Payload(0, data),) if is_small else split_payload(0, data)[1])]
 
 
 def link_id(key: bytes, name: str) -> bytes:
@@ -71,6 +93,13 @@ class Links:
         """The links that have ended. The owner empties the list."""
         self.silent_ticks: dict[bytes, int] = {}
         """For each link, the ticks since its last frame."""
+        self.revisions: dict[bytes, int] = {}
+        """For each link, the revision of the protocol that its first ping has stated."""
+        self.has_peer_without_notices = False
+        self._parting: set[bytes] = set()
+        """The links whose peers have announced their end."""
+        self._lost_ms: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_LOST_LINKS)
+        """When each link ended without such an announcement, unless it is back."""
         self._random = int.from_bytes(sha256(seed).digest()[:8], "big")
         self._pongs: list[Effect] = []
         """They are sent last, after any request that the frames before their pings have caused."""
@@ -91,7 +120,10 @@ class Links:
                 key = link_id(identity.node_key, identity.name)
                 self.sessions[key], self._keys[number], self.silent_ticks[key] = number, key, 0
                 self.relay.on_connect(key, is_dialled=is_dialled)
+                self._lost_ms.pop(key, None)
             case SessionClosed(number):
+                if number in self._keys and self._keys[number] not in self._parting:
+                    self._lost_ms.put_newest(self._keys[number], now_ms)
                 self._remove_session(number)
         return []
 
@@ -105,9 +137,30 @@ class Links:
         for link in sorted(self.sessions):
             self.send(link, message)
 
-    def push(self, link: bytes, frames: Iterable[Message]) -> None:
-        """Send the frames of a payload. A full queue drops them."""
-        self.relay.out += [Outgoing(link, frame, True) for frame in frames]
+    def send_first(self, link: bytes, message: Message) -> None:
+        """Send a message that need not follow the envelopes in the link's queue."""
+        if link in self.sessions:
+            self._effects.append(Send(self.sessions[link], message.encode(), overtakes=True))
+
+    def push(self, link: bytes, lane: bytes, data: bytes) -> None:
+        """Send an envelope. A full queue drops it."""
+        if (number := self.sessions.get(link)) is not None:
+            if self.relay.out:
+                self._effects += self._relay_effects()
+            self._effects.append(Push(number, lane, data))
+            self._sessions_sent_to.add(number)
+
+    def push_body(self, link: bytes, stream_id: bytes, data: bytes) -> None:
+        """Send a body. A peer without notices needs it in its stream's order."""
+        self.push(link, BODIES if self.takes_notices(link) else stream_id, data)
+
+    def takes_notices(self, link: bytes) -> bool:
+        return self.revisions.get(link, 0) >= _REVISION
+
+    def absent_since_ms(self, silent_links: Iterable[bytes], now_ms: int) -> int | None:
+        """Return when the first of these links fell silent, or a link was lost within the window, if there is one."""
+        lost_ms = [at_ms for at_ms in self._lost_ms.values() if at_ms > now_ms - WINDOW_MS]
+        return min([*lost_ms, *(now_ms - self.silent_ticks[link] * TICK_MS for link in silent_links)], default=None)
 
     def random_below(self, limit: int) -> int:
         """Return a pseudorandom number, which depends only on the seed. The generator is Knuth's for MMIX."""
@@ -142,7 +195,12 @@ class Links:
         self.silent_ticks[key] = 0
         if message.type in CONTROL_TYPES:
             self.control.append((key, message))
+            if isinstance(message, Evict) or (isinstance(message, Goodbye) and not message.link):
+                self._parting.add(key)
         elif isinstance(message, Ping):
+            if key not in self.revisions:
+                self.revisions[key] = message.sent_ms
+                self.has_peer_without_notices |= not self.takes_notices(key)
             self._pongs.append(Send(number, Pong(message.sent_ms).encode()))
         elif not isinstance(message, Pong):
             if now_ms >= self._last_keepalive_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
@@ -161,6 +219,9 @@ class Links:
         if key is not None:
             del self.sessions[key], self.silent_ticks[key]
             self.pong_counts.pop(key, None)
+            self._parting.discard(key)
+            self.revisions.pop(key, None)
+            self.has_peer_without_notices = not all(map(self.takes_notices, self.revisions))
             self.closed.append(key)
             self._last_keepalive_ms.pop(number, None)
             if self.unanswered_pings.pop(key, 0) and number in self._sessions_sent_to:
@@ -178,8 +239,6 @@ class Links:
                 payload = encoded.get(id(outgoing.message))
                 if payload is None:
                     payload = encoded[id(outgoing.message)] = outgoing.message.encode()
-                effects.append(Send(number, payload, outgoing.bulk))
-                if outgoing.bulk:
-                    self._sessions_sent_to.add(number)
+                effects.append(Send(number, payload))
         self.relay.out.clear()
         return effects

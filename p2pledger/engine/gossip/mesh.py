@@ -8,7 +8,8 @@ Each envelope is one payload of the relay. A receiver checks it in this order:
     sequence numbers        messages that have arrived before are removed (``duplicates.py``)
     ``validate``            messages that the application rejects are removed
 
-The remaining messages are passed on (``broadcast.py``) and delivered (``ordering.py``).
+The remaining messages are passed on (``broadcast.py``) and delivered (``ordering.py``). The notice of a large message
+is passed on likewise, and ``validate`` sees the message where its body arrives (``bodies.py``).
 """
 
 from __future__ import annotations
@@ -20,16 +21,26 @@ from math import inf
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.gossip.bodies import Bodies
 from p2pledger.engine.gossip.broadcast import Broadcast
 from p2pledger.engine.gossip.confirming import Confirmations
-from p2pledger.engine.gossip.control import Fetch, Goodbye
+from p2pledger.engine.gossip.control import BodyAnswer, Drain, Drained, Fetch, Goodbye, WantBodies
 from p2pledger.engine.gossip.dialling import Address, FixedLinks
+from p2pledger.engine.gossip.draining import Draining
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter, ReceivedSequences, to_ranges
-from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope, Message
+from p2pledger.engine.gossip.envelope import (
+    ENTRY_BYTES,
+    KEY_PREFIX_BYTES,
+    LARGE_MESSAGE_BYTES,
+    MAX_RECIPIENTS,
+    Envelope,
+    Message,
+    split_into_envelopes,
+)
 from p2pledger.engine.gossip.links import KEY_BYTES, LEFT, Links, link_id
 from p2pledger.engine.gossip.membership import Membership
 from p2pledger.engine.gossip.ordering import Ordering
-from p2pledger.engine.gossip.streams import WINDOW_MS, Streams
+from p2pledger.engine.gossip.streams import LONG_AGO_MS, WINDOW_MS, Stream, Streams
 from p2pledger.engine.network.effects import Dial
 from p2pledger.engine.network.events import DialFailed, Event, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
@@ -37,10 +48,6 @@ from p2pledger.engine.node.effects import Effect
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
-_ENVELOPE_BYTES: Final = 60_000
-"""Messages share an envelope up to this size, which fits one piece of the relay."""
-_ENTRY_BYTES: Final = 8
-"""The approximate encoding overhead of one message."""
 _RELAY_TIMEOUT_MS: Final = 10_000
 """How long a neighbour may take for a payload. Backpressure can delay an honest one by seconds."""
 _BACKLOG_PAUSE_MS: Final = 15_000
@@ -92,6 +99,7 @@ class Mesh:
         run_id: bytes,
         *,
         validate: Callable[[Message], bool] | None,
+        is_subscribed: Callable[[str], bool],
         warn: Callable[[str, str], None],
         now_ms: int = 0,
         is_ordered: bool = True,
@@ -115,14 +123,16 @@ class Mesh:
         self.links = Links(self._relay, keypair.public_key + run_id)
         self.duplicate_filter = DuplicateFilter()
         self.streams = Streams(keypair.public_key + run_id, self.duplicate_filter, now_ms)
-        self.broadcast = Broadcast(self.links, self.streams, warn, now_ms)
+        self.bodies = Bodies(self.links, self.streams, is_subscribed, warn)
+        self.broadcast = Broadcast(self.links, self.streams, self.bodies, warn, now_ms)
+        self.draining = Draining(self.links, self.streams, self.broadcast, self.bodies, warn)
         self.fixed = FixedLinks(self.links, link_id(keypair.public_key, run_id.hex()), warn)
         self.membership: Membership | None = None
         self.peers: set[bytes] = set()
         """The links that are ready for messages."""
         self.peer_events: list[PeerEvent] = []
         """The changes of ``peers``. The owner empties the list."""
-        self.ordering = Ordering(self.links, self.broadcast, warn)
+        self.ordering = Ordering(self.links, self.broadcast, self.bodies, warn)
         self.confirmations = Confirmations(self.links, self.broadcast, self.streams.own, self.peers)
         self.counters = Counters()
 
@@ -134,16 +144,16 @@ class Mesh:
         unsent = self.counters.unsent - self.broadcast.sent_late
         return replace(
             self.counters,
-            missing=self.streams.missing_count,
+            missing=self.streams.missing_count + self.bodies.missing_count,
             unsent=unsent,
             late=self.ordering.late_count,
-            withheld=self.streams.withheld_count,
+            withheld=self.streams.withheld_count + self.bodies.withheld_count,
         )
 
     def publish(self, topic: str, data: bytes) -> None:
         """Queue a message within the limits of ``envelope.py``."""
         self._queue.append((topic, data))
-        self.queued_bytes += len(topic) + len(data) + _ENTRY_BYTES
+        self.queued_bytes += len(topic) + len(data) + ENTRY_BYTES
         self.counters.published += 1
 
     def sign_and_send(self, now_ms: int, wall_ms: int) -> None:
@@ -152,8 +162,10 @@ class Mesh:
             return
         own, receivers = self.streams.own, self.broadcast.choose_recipients()
         recipients = tuple(link[:KEY_PREFIX_BYTES] for link in receivers[:MAX_RECIPIENTS])
-        for entries in _split_into_envelopes(self._queue):
+        for entries in split_into_envelopes(self._queue):
             envelope = Envelope(self._keypair.public_key, self._run_id, own.end, wall_ms, recipients, entries)
+            if len(entries[0][1]) >= LARGE_MESSAGE_BYTES:
+                envelope = self._store_bodies(envelope, entries, now_ms)
             data = envelope.sign_and_encode(self._network, self._keypair)
             own.grow(own.end, own.end + len(entries), now_ms)
             if not receivers:
@@ -163,6 +175,16 @@ class Mesh:
             self.counters.unsent += len(self._queue)
             self._warn("alone", f"no peer is connected, so published messages wait for up to {WINDOW_MS // 1_000} s")
         self._queue, self.queued_bytes = [], 0
+
+    def _store_bodies(self, envelope: Envelope, entries: Sequence[tuple[str, bytes]], now_ms: int) -> Envelope:
+        """Sign and store the bodies of own large messages, and return their notice."""
+        own, end = self.streams.own, envelope.first + len(entries)
+        for number, entry in enumerate(entries, envelope.first):
+            body = replace(envelope, first=number, entries=(entry,)).sign_and_encode(self._network, self._keypair)
+            self.streams.store_body(own, number, body, now_ms)
+            self.draining.on_published(end, len(body))
+        own.notice_sources[end] = b""
+        return replace(envelope, entries=tuple((topic, len(data)) for topic, data in entries))
 
     def discard_queue(self) -> None:
         """Drop the queued messages of a node that has stopped, and report all that it has never sent."""
@@ -204,21 +226,27 @@ class Mesh:
             if self.broadcast.is_stopping:
                 what = f"peer {link[:KEY_BYTES].hex()} disconnected before confirming its messages"
                 self._warn("unconfirmed", f"{what}, and may have lost some")
+        while self.bodies.given_up:
+            messages += self._pass_over(*self.bodies.given_up.pop(), b"")
         if self.ordering.held_bytes:
             messages += self.ordering.release()
+        messages = [message for message in messages if message.topic]
         self.counters.received += len(messages)
         return messages
 
     def release_held(self) -> Iterator[Message]:
         """Yield the messages that gaps still hold back in a node that has stopped."""
         for message in self.ordering.release_all():
-            self.counters.received += 1
-            yield message
+            if message.topic:
+                self.counters.received += 1
+                yield message
 
     def tick(self, now_ms: int) -> None:
         """Run the periodic work. Call this every ``TICK_MS``, and then ``handle``."""
         self.links.tick()
         self.broadcast.tick(now_ms)
+        self.bodies.tick()
+        self.draining.tick()
         self.ordering.tick()
         if now_ms >= self._heartbeat_ms + HEARTBEAT_MS:
             self._heartbeat_ms = now_ms
@@ -229,6 +257,7 @@ class Mesh:
         seed = None if self.membership is None else self.membership.seeds.pop(address, None)
         if (target := self.fixed.targets.pop(address, seed)) is not None:
             self.broadcast.push_recent(target.link, now_ms)
+            self.broadcast.push_bodies(target.link, self.draining.drained_end, LONG_AGO_MS)
             self._disconnect(target.link, LEFT)
 
     def disconnect(self, key: bytes) -> None:
@@ -242,11 +271,14 @@ class Mesh:
         self.links.send_to_all(Goodbye(b"", b""))
         self.membership = None
         self.broadcast.stop(now_ms)
+        self.draining.request()
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
         self.broadcast.flush(now_ms, lambda link: self.membership is not None and self.membership.is_discovered(link))
         self.confirmations.poll(now_ms)
+        self.draining.poll(now_ms)
+        self.bodies.flush()
         dials: list[Effect] = [Dial(*address) for address in self.fixed.poll(now_ms)]
         if self.membership is not None:
             dials += self.membership.poll(now_ms)
@@ -275,6 +307,10 @@ class Mesh:
                     self.ordering.receive(link, message)
                     if isinstance(message, Fetch):
                         self.confirmations.on_fetch(link, message)
+                    elif isinstance(message, WantBodies | BodyAnswer):
+                        self.bodies.receive(link, message)
+                    elif isinstance(message, Drain | Drained):
+                        self.draining.receive(link, message)
                     if self.membership is not None:
                         self.membership.receive(link, message, now_ms)
                 except PeerFault as fault:
@@ -295,6 +331,8 @@ class Mesh:
             link = self.links.closed.pop()
             self._backlogs.pop(link, None)
             self.broadcast.on_closed(link)
+            self.bodies.on_closed(link)
+            self.draining.on_closed(link)
             self.confirmations.on_closed(link)
             if self.membership is not None:
                 self.membership.on_closed(link)
@@ -312,6 +350,9 @@ class Mesh:
 
     def _accept(self, delivery: Delivery, envelope: Envelope, now_ms: int, wall_ms: int) -> list[Message]:
         """Relay the new and valid messages of a verified envelope, and return those to deliver now."""
+        known, is_notice = self.streams.by_id.get(envelope.origin + envelope.run_id), envelope.is_notice
+        if known and len(envelope.entries) == 1 and not is_notice and self.bodies.lacks(known, envelope.first):
+            return self._accept_body(delivery, envelope, known, now_ms, wall_ms)
         messages = self._select_new_valid(delivery.source, envelope, now_ms, wall_ms)
         if not messages:
             return []
@@ -323,10 +364,50 @@ class Mesh:
             numbers = array("Q", (message.sequence for message in messages))
         stream = self.streams.by_id[envelope.origin + envelope.run_id]
         end = numbers[-1] + 1
+        if is_notice:
+            stream.notice_sources[end] = delivery.source
         self.broadcast.spread(stream, (numbers, end, now_ms, data), delivery.source, envelope.recipients)
-        if end <= stream.start:
+        if is_notice:
+            return self._take_notice(stream, messages, delivery.source)
+        return [] if end <= stream.start else self._order(stream, messages, delivery.source)
+
+    def _take_notice(self, stream: Stream, announced: list[Message], link: bytes) -> list[Message]:
+        """Ask for the announced messages that a subscription wants, and pass over the others."""
+        messages, is_owed = [], announced[-1].sequence >= stream.start
+        for each in announced:
+            if not self.bodies.on_notice(stream, each.sequence, each.topic, is_owed=is_owed) and is_owed:
+                self.counters.received += 1
+                messages += self._pass_over(stream, each.sequence, link)
+        return messages
+
+    def _accept_body(
+        self, delivery: Delivery, envelope: Envelope, stream: Stream, now_ms: int, wall_ms: int
+    ) -> list[Message]:
+        """Handle a large message whose notice has passed the checks of time and number."""
+        if not (present := _messages_of(envelope)):
             return []
-        return self.ordering.add(stream, messages, delivery.source) if self._is_ordered else messages
+        if not self._has_room(envelope, len(present), wall_ms):
+            return []
+        number, is_valid = envelope.first, self._validate is None or self._validate(present[0])
+        self.counters.rejected += not is_valid
+        if is_valid:
+            self.duplicate_filter.store_run(envelope, stream.received)
+        if not self.bodies.on_body(delivery.source, stream, number, delivery.data if is_valid else None, now_ms):
+            return []
+        return self._order(stream, present, delivery.source) if is_valid else self._pass_over(stream, number, b"")
+
+    def _pass_over(self, stream: Stream, number: int, link: bytes) -> list[Message]:
+        return self._order(stream, [Message("", b"", stream.id[:KEY_BYTES], stream.id[KEY_BYTES:], number)], link)
+
+    def _order(self, stream: Stream, messages: list[Message], link: bytes) -> list[Message]:
+        return self.ordering.add(stream, messages, link) if self._is_ordered else messages
+
+    def _has_room(self, envelope: Envelope, count: int, wall_ms: int) -> bool:
+        if self.duplicate_filter.make_room(envelope, wall_ms):
+            return True
+        self.counters.refused += count
+        self._warn("refused", f"messages of {envelope.origin.hex()} were dropped: {MAX_RUNS} other origins are active")
+        return False
 
     def _is_expired(self, link: bytes, envelope: Envelope, now_ms: int, wall_ms: int) -> bool:
         """A slow node may need minutes for a peer's queue, so a backlog's age is judged from its newest envelope."""
@@ -342,11 +423,7 @@ class Mesh:
         origin, run_id, counters = envelope.origin, envelope.run_id, self.counters
         if run_id == self._run_id and origin == self._keypair.public_key:
             return []
-        present = [
-            Message(entry[0], entry[1], origin, run_id, sequence)
-            for sequence, entry in enumerate(envelope.entries, envelope.first)
-            if not isinstance(entry, bytes)
-        ]
+        present, is_notice = _messages_of(envelope), envelope.is_notice
         if not present:
             return []
         if self._is_expired(link, envelope, now_ms, wall_ms):
@@ -354,9 +431,7 @@ class Mesh:
             offset_s = abs(envelope.time_ms - wall_ms) // 1_000
             self._warn("expired", f"messages of {origin.hex()} were dropped: their time is {offset_s} s off this clock")
             return []
-        if not self.duplicate_filter.make_room(envelope, wall_ms):
-            counters.refused += len(present)
-            self._warn("refused", f"messages of {origin.hex()} were dropped: {MAX_RUNS} other origins are active")
+        if not self._has_room(envelope, len(present), wall_ms):
             return []
         start, end = present[0].sequence, present[-1].sequence + 1
         stream = self.streams.open(origin + run_id, start, now_ms)
@@ -366,7 +441,7 @@ class Mesh:
             stream.start = min(stream.start, start)
         run = stream.received
         new = _record_new(run, present)
-        valid = new if self._validate is None else list(filter(self._validate, new))
+        valid = new if self._validate is None or is_notice else list(filter(self._validate, new))
         counters.duplicates += len(present) - len(new)
         counters.rejected += len(new) - len(valid)
         if len(valid) < len(new):
@@ -375,7 +450,7 @@ class Mesh:
         if len(present) < len(envelope.entries):  # A digest stands for a message that a relay has rejected.
             removed = [number for number, entry in enumerate(envelope.entries, envelope.first) if type(entry) is bytes]
             self.broadcast.reject(stream, to_ranges(removed), now_ms, is_own=False)
-        if valid or run.newest_ms:  # Origins whose messages are all rejected take no room.
+        if (valid and not is_notice) or run.newest_ms:  # An origin takes room only for accepted data.
             self.duplicate_filter.store_run(envelope, run)
         else:
             run.limit_gaps(MIN_GAPS)
@@ -386,6 +461,16 @@ class Mesh:
         self._forget_closed()
 
 
+def _messages_of(envelope: Envelope) -> list[Message]:
+    """Return an envelope's messages. Those of a notice have no data."""
+    origin, run_id, is_notice = envelope.origin, envelope.run_id, envelope.is_notice
+    return [
+        Message(entry[0], b"" if is_notice else entry[1], origin, run_id, sequence)  # type: ignore[arg-type]
+        for sequence, entry in enumerate(envelope.entries, envelope.first)
+        if not isinstance(entry, bytes)
+    ]
+
+
 def _record_new(run: ReceivedSequences, messages: list[Message]) -> list[Message]:
     """Record the numbers of an envelope's messages, and return the messages that have not arrived before."""
     start, end = messages[0].sequence, messages[-1].sequence + 1
@@ -393,15 +478,3 @@ def _record_new(run: ReceivedSequences, messages: list[Message]) -> list[Message
         run.add_range(start, end)
         return messages
     return [message for message in messages if run.add(message.sequence)]
-
-
-def _split_into_envelopes(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes], ...]]:
-    """Split messages into the entries of envelopes. A large message gets an envelope of its own."""
-    start = size_bytes = 0
-    for index, (topic, data) in enumerate(queue):
-        entry_bytes = len(topic) + len(data) + _ENTRY_BYTES
-        if index > start and (size_bytes + entry_bytes > _ENVELOPE_BYTES or index - start == MAX_ENTRIES):
-            yield tuple(queue[start:index])
-            start, size_bytes = index, 0
-        size_bytes += entry_bytes
-    yield tuple(queue[start:])

@@ -17,7 +17,7 @@ import anyio.lowlevel
 from p2pledger.engine.directory.contacts import address_text, host_and_port
 from p2pledger.engine.gossip.dialling import FAILURE_REASONS, DialTarget
 from p2pledger.engine.gossip.driver import Driver
-from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message
+from p2pledger.engine.gossip.envelope import LARGE_MESSAGE_BYTES, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message
 from p2pledger.engine.gossip.links import KEY_BYTES
 from p2pledger.engine.gossip.mesh import Counters, PeerEvent
 from p2pledger.engine.gossip.subscription import Inbox, PeerEvents, Subscription
@@ -31,6 +31,8 @@ _MAX_QUEUED_BYTES: Final = 262_144
 """The bytes of messages waiting to be signed at which ``publish`` blocks."""
 _YIELD_INTERVAL_S: Final = 0.01
 """How long a task may keep publishing before it lets the queued messages be signed and sent."""
+_MIN_PEER_BYTES_PER_S: Final = 65_536
+"""A session reads this much at a time. At a lower rate its peer would seem to have stalled."""
 _MAX_PEER_EVENTS: Final = 4_096
 _REFUSALS: Final = ("not_admitted", "wrong_network", RELEASE_TOO_OLD)
 """The failures after which ``join`` does not try again."""
@@ -130,8 +132,9 @@ class Node:
 
     async def publish(self, topic: str, data: bytes) -> None:
         """Send a message to the topic's subscribers on all other nodes. It returns once the message is queued, and
-        waits while a peer's queue is full. Concurrent calls publish in the order in which they began. A cancelled call
-        publishes nothing. Raises InvalidInput ``too_large`` above ``MAX_MESSAGE_BYTES``.
+        waits while a peer's queue is full, or a subscriber of large messages is far behind. Concurrent calls publish in
+        the order in which they began. A cancelled call publishes nothing. Raises
+        InvalidInput ``too_large`` above ``MAX_MESSAGE_BYTES``.
         """
         topic = _validate_topic(topic)
         if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
@@ -140,7 +143,8 @@ class Node:
         mesh = self._mesh
         await anyio.lowlevel.checkpoint_if_cancelled()
         must_wait = mesh.queued_bytes >= _MAX_QUEUED_BYTES or (mesh.queued_bytes and monotonic() > self._next_yield_s)
-        if must_wait or self._publishing.locked():
+        is_paced = len(data) >= LARGE_MESSAGE_BYTES and self._driver.waits
+        if must_wait or self._publishing.locked() or (is_paced and mesh.draining.is_behind):
             async with self._publishing:  # Trio wakes tasks in a random order, but a lock serves them in turn.
                 if mesh.queued_bytes and monotonic() > self._next_yield_s:
                     await anyio.lowlevel.checkpoint()
@@ -148,6 +152,8 @@ class Node:
                 if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
                     self._driver.wake_transport()
                     await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
+                if is_paced:
+                    await self._driver.wait_until(lambda: not mesh.draining.is_behind)
         self._driver.check_open()
         if not mesh.queued_bytes:
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
@@ -156,8 +162,9 @@ class Node:
         mesh.publish(topic, data)
 
     async def flush(self, *, timeout_s: float = 10.0) -> None:
-        """Wait until all direct peers have the messages that were published so far. Without a peer it waits for one.
-        Raises TimeoutError, after which the messages are still sent.
+        """Wait until all direct peers have the messages that were published so far, and all subscribers that can be
+        reached have the large ones. Without a peer it waits for one. Raises TimeoutError, after which the messages are
+        still sent.
         """
         await anyio.lowlevel.checkpoint()
         self._driver.check_open()
@@ -169,29 +176,28 @@ class Node:
         try:
             with anyio.move_on_after(timeout_s):
                 await self._driver.wait_until(partial(confirmations.is_confirmed, end))
+                wave_count = self._mesh.draining.request()
+                self._driver.wake_transport()
+                await self._driver.wait_until(lambda: self._mesh.draining.finished_count >= wave_count)
                 return
         finally:
             confirmations.wanted_ends.remove(end)
-        why = "a peer has not confirmed them" if self._mesh.peers else "no peer is connected"
+        laggard = "a subscriber" if confirmations.is_confirmed(end) else "a peer"
+        why = f"{laggard} has not confirmed them" if self._mesh.peers else "no peer is connected"
         raise TimeoutError(f"the messages were not flushed within {timeout_s:g} s: {why}")
 
-    def subscribe(self, topic: str, *, max_messages: int = 65_536) -> Subscription:
-        """Queue the messages that other nodes publish on a topic from now on. The queue holds ``max_messages`` and
-        64 MiB; beyond that, the oldest are dropped and counted in ``Subscription.missed``.
+    def subscribe(self, topic: str, *, prefix: bool = False, max_messages: int = 65_536) -> Subscription:
+        """Queue the messages that other nodes publish on a topic from now on. With ``prefix`` it gets all topics that
+        begin with this text, which may be empty. The queue holds ``max_messages`` and 64 MiB; beyond that, the oldest
+        are dropped and counted in ``Subscription.missed``.
         """
         self._driver.check_open()
-        topic = _validate_topic(topic)
+        require_type("prefix", prefix, bool, 'Pass the text as the topic, as in subscribe("cameras/", prefix=True)')
+        topic = "" if prefix and topic == "" else _validate_topic(topic)
         if max_messages < 1:
             raise InvalidInput(f"max_messages must be at least 1, not {max_messages}")
-        inbox, inboxes = Inbox[Message](max_messages, self._driver.check_loop), self._driver.inboxes
-        inboxes.setdefault(topic, []).append(inbox)
-
-        def unsubscribe() -> None:
-            if others := [each for each in inboxes.pop(topic, ()) if each is not inbox]:
-                inboxes[topic] = others
-            inbox.close()
-
-        return Subscription(inbox, unsubscribe)
+        inbox = Inbox[Message](max_messages, self._driver.check_loop)
+        return Subscription(inbox, self._driver.subscriptions.add(topic, inbox, is_prefix=prefix))
 
 
 @asynccontextmanager
@@ -206,13 +212,15 @@ async def listen(
     discover: bool = False,
     slow_peers: Literal["wait", "skip"] = "wait",
     ordered: bool = True,
+    max_peer_bytes_per_s: int | None = None,
 ) -> AsyncIterator[Node]:
     """Run a gossip node during an ``async with`` block, under Trio or asyncio.
 
     ``address`` is ``HOST:PORT``; port 0 takes a free one. The node joins ``peers`` in the background, and keeps trying
     those that are down. With ``discover`` they are only seeds, from which it learns of other nodes. Only nodes with the
     same ``network`` name connect. Without a ``keypair`` it makes a new one. ``slow_peers`` says whether ``publish``
-    waits for a peer whose queue is full, or leaves that peer behind.
+    waits for a peer whose queue is full, or leaves that peer behind. With ``max_peer_bytes_per_s`` the node reads no
+    more than that from each peer, including what the peer relays.
 
     The messages of one ``origin`` and ``run_id`` are delivered in order, so a missing one holds back later ones until
     it arrives or is given up. With ``ordered=False`` each is delivered as it arrives.
@@ -238,6 +246,10 @@ async def listen(
     require_type("ordered", ordered, bool)
     if slow_peers not in ("wait", "skip"):
         raise InvalidInput(f'slow_peers must be "wait" or "skip", not {slow_peers!r}')
+    if max_peer_bytes_per_s is not None:
+        require_type("max_peer_bytes_per_s", max_peer_bytes_per_s, int)
+        if max_peer_bytes_per_s < _MIN_PEER_BYTES_PER_S:
+            raise InvalidInput(f"max_peer_bytes_per_s must be at least {_MIN_PEER_BYTES_PER_S:,}, or None")
     driver = Driver(
         network,
         keypair,
@@ -246,6 +258,7 @@ async def listen(
         peers=places,
         discover=discover,
         waits=slow_peers == "wait",
+        max_peer_bytes_per_s=max_peer_bytes_per_s,
         is_ordered=ordered,
     )
     try:

@@ -14,6 +14,9 @@ The position in a stream moves only past messages that have arrived, so unsigned
 is kept with the received numbers, which outlast every envelope that could still be accepted. A message that arrives
 below it is *late*, and is reported instead of delivered.
 
+A large message that a subscription awaits holds later ones back until ``bodies.py`` gets it or gives it up. Any other
+is passed over: a *placeholder*, which is a message without a topic, takes its turn.
+
 Waits count ticks, as in ``fetching.py``.
 """
 
@@ -24,6 +27,7 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from typing import Final
 
+from p2pledger.engine.gossip.bodies import Bodies
 from p2pledger.engine.gossip.broadcast import LOSS_DELAY_MS, Broadcast
 from p2pledger.engine.gossip.control import MAX_ITEMS, CutOff, Goodbye
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, to_ranges
@@ -68,7 +72,8 @@ class _Hold:
 class Ordering:
     """Takes accepted messages in the order of their arrival. Call ``release`` after a group of other calls."""
 
-    def __init__(self, links: Links, broadcast: Broadcast, warn: Callable[[str, str], None]) -> None:
+    def __init__(self, links: Links, broadcast: Broadcast, bodies: Bodies, warn: Callable[[str, str], None]) -> None:
+        self._bodies = bodies
         self._links = links
         self._broadcast = broadcast
         self._warn = warn
@@ -86,8 +91,8 @@ class Ordering:
             stream.received.delivered_end = end
             return messages
         in_time = [message for message in messages if message.sequence >= position]
-        if len(in_time) < len(messages):
-            self.late_count += len(messages) - len(in_time)
+        if late_count := sum(message.sequence < position and message.topic != "" for message in messages):
+            self.late_count += late_count
             self._warn("late", f"messages of {messages[0].origin.hex()} were dropped: later ones have been delivered")
         for batch in _split_at_gaps(in_time):
             self._hold(stream, batch, link)
@@ -157,6 +162,8 @@ class Ordering:
         """Return whether a gap before the first batch may still be filled. Ask the peers for it when that is due."""
         stream, received = hold.stream, hold.stream.received
         end, arrived_tick, _ = hold.batches[0]
+        if self._bodies.awaits(stream, received.delivered_end, end):
+            return True
         start = received.delivered_end or min(stream.earlier, stream.start)
         waited_ticks = self._tick - max(arrived_tick, hold.progress_tick)
         if received.first_missing(start) >= end or waited_ticks >= _MAX_TICKS:

@@ -56,6 +56,10 @@ class Stream:
     """A sample of times and numbers, which thins out with age."""
     stored: list[StoredEnvelope] = field(default_factory=list)
     """The envelopes in the window, sorted by ``end``."""
+    notice_sources: dict[int, bytes] = field(default_factory=dict)
+    """By ``end``, the link that brought each stored notice. It is empty for this node's own."""
+    bodies: dict[int, bytes] = field(default_factory=dict)
+    """By number, the bodies in the window whose notices have spread."""
     rejected: list[tuple[int, int]] = field(default_factory=list)
     """The ranges that were rejected within the window, here or elsewhere, sorted."""
     parent: bytes = b""
@@ -127,6 +131,21 @@ class Stream:
                 yield envelope
             at += 1
 
+    def notice_source(self, number: int) -> bytes:
+        """Return the link that brought a message's notice, or nothing if the window has no such notice."""
+        stored = self._stored_with(number) if self.notice_sources else None
+        return b"" if stored is None else self.notice_sources.get(_END(stored), b"")
+
+    def body(self, number: int) -> bytes | None:
+        """Return the stored envelope that has a message's data. A node without notices passes it on whole."""
+        if number in self.bodies:
+            return self.bodies[number]
+        stored = self._stored_with(number)
+        return None if stored is None or _END(stored) in self.notice_sources else stored[3]
+
+    def _stored_with(self, number: int) -> StoredEnvelope | None:
+        return next(self.select(((number, number + 1),)), None)
+
     def select_rejected(self, ranges: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
         """Return the rejected ranges from the first to the last of these ascending ranges."""
         if not ranges:
@@ -141,6 +160,7 @@ class Streams:
     def __init__(self, own_id: bytes, duplicate_filter: DuplicateFilter, now_ms: int) -> None:
         self._filter = duplicate_filter
         self._window: deque[StoredEnvelope] = deque()
+        """The row of a body has no numbers, and its message's number in place of ``end``."""
         self._window_streams: deque[Stream] = deque()
         """The stream of each row. A tuple that referred to it would stay tracked."""
         self._window_bytes = 0
@@ -188,8 +208,15 @@ class Streams:
         return stream
 
     def store(self, stream: Stream, envelope: StoredEnvelope) -> None:
-        _, _, arrived_ms, data = envelope
         insort(stream.stored, envelope, key=_END)
+        self._append(stream, envelope)
+
+    def store_body(self, stream: Stream, number: int, data: bytes, now_ms: int) -> None:
+        stream.bodies[number] = data
+        self._append(stream, ((), number, now_ms, data))
+
+    def _append(self, stream: Stream, envelope: StoredEnvelope) -> None:
+        _, _, arrived_ms, data = envelope
         self._window.append(envelope)
         self._window_streams.append(stream)
         self._window_bytes += len(data) + OVERHEAD_BYTES
@@ -216,14 +243,18 @@ class Streams:
         window = self._window
         leading_counts: dict[Stream, int] = {}
         while window and (self._window_bytes > max_bytes or _ARRIVED_MS(window[0]) < oldest_ms):
-            _, end, _, data = envelope = window.popleft()
+            numbers, end, _, data = envelope = window.popleft()
             stream = self._window_streams.popleft()
+            self._window_bytes -= len(data) + OVERHEAD_BYTES
+            if not numbers:
+                del stream.bodies[end]
+                continue
+            stream.notice_sources.pop(end, None)
             count = leading_counts.get(stream, 0)
             if stream.stored[count] is envelope:
                 leading_counts[stream] = count + 1
             else:
                 del stream.stored[bisect_left(stream.stored, end, count, key=_END)]
-            self._window_bytes -= len(data) + OVERHEAD_BYTES
             if stream is self.own:
                 self.unsent_ends.discard(end)
         for stream, count in leading_counts.items():

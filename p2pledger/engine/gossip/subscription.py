@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import chain
 from threading import Lock
 from time import monotonic
 from typing import Final, Generic, Self, TypeVar
@@ -104,6 +105,40 @@ class Inbox(Generic[_T]):
         self._changed.wake()
 
 
+class Subscriptions:
+    """A node's inboxes of messages, by their topics and by their prefixes of topics."""
+
+    def __init__(self) -> None:
+        self._by_topic: dict[str, list[Inbox[Message]]] = {}
+        self._by_prefix: dict[str, list[Inbox[Message]]] = {}
+
+    def add(self, name: str, inbox: Inbox[Message], *, is_prefix: bool) -> Callable[[], None]:
+        """Add an inbox, and return the function that removes and closes it."""
+        inboxes = self._by_prefix if is_prefix else self._by_topic
+        inboxes.setdefault(name, []).append(inbox)
+
+        def remove() -> None:
+            if others := [each for each in inboxes.pop(name, ()) if each is not inbox]:
+                inboxes[name] = others
+            inbox.close()
+
+        return remove
+
+    def inboxes_of(self, topic: str) -> Sequence[Inbox[Message]]:
+        exact = self._by_topic.get(topic, ())
+        if not self._by_prefix:
+            return exact
+        matching = (inboxes for prefix, inboxes in self._by_prefix.items() if topic.startswith(prefix))
+        return [*exact, *chain.from_iterable(matching)]
+
+    def includes(self, topic: str) -> bool:
+        return bool(self.inboxes_of(topic))
+
+    def close(self, failure: Exception | None) -> None:
+        for inbox in chain(*self._by_topic.values(), *self._by_prefix.values()):
+            inbox.close(failure)
+
+
 class InboxReader(Generic[_T]):
     """The application's end of an inbox."""
 
@@ -147,7 +182,7 @@ class InboxReader(Generic[_T]):
 
 
 class Subscription(InboxReader[Message]):
-    """The messages of one topic, from ``Node.subscribe``. Read them with ``async for`` or ``receive``.
+    """The messages of a topic or a prefix, from ``Node.subscribe``. Read them with ``async for`` or ``receive``.
 
     It is closed by ``close``, at the end of a ``with`` block, or with its node. Iteration then ends after the queued
     messages.

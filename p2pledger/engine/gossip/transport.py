@@ -3,7 +3,7 @@
 Three kinds of task pass work to the protocol, on the application's loop, and apply its effects: the reader of each
 session, the heartbeat, and one task that fetches published messages. A task then waits while a session to which it has
 pushed has a full queue. A waiting reader slows its peer down through TCP, so a slow node holds back publishers several
-hops away.
+hops away. A task whose own lane is short does not wait, so an origin that fills a queue holds back no other.
 
 Readers that wait for each other around a cycle would deadlock. Publishers therefore stop at a shorter queue than
 readers do, which leaves room for the messages under way. A session that takes nothing for seconds counts as stalled,
@@ -19,30 +19,39 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Final, NamedTuple, Protocol
+from math import inf
+from typing import Final, NamedTuple, Protocol, TypeAlias
 
 import trio
 
-from p2pledger.engine.gossip.links import LEFT, TICK_MS, link_id
+from p2pledger.engine.gossip.links import BODIES, LEFT, TICK_MS, Push, link_id, to_payloads
 from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
 from p2pledger.engine.gossip.membership import Resolve
+from p2pledger.engine.gossip.outbox import Frame, Outbox
 from p2pledger.engine.gossip.streams import WINDOW_BYTES
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import Dial, Disconnect, Send
 from p2pledger.engine.network.events import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened, TimerFired
-from p2pledger.engine.network.frames import encode_frame
+from p2pledger.engine.network.frames import HEADER_BYTES, encode_frame
 from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport.opening import Address
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.network.transport.sessions import Sessions
 from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.rpc.background import background_tasks
+from p2pledger.primitives.bounded_map import BoundedMap
+from p2pledger.primitives.chain.messages import PIECE_BYTES
 
 LOG: Final = logging.getLogger("p2pledger.gossip")
 _MIB: Final = 1_048_576
 _PUSH_LIMIT_BYTES: Final = 48 * _MIB
+_QUEUE_LIMIT_BYTES: Final = (_PUSH_LIMIT_BYTES + WINDOW_BYTES) * 4 // 3
+"""A peer that is awaited may also fetch a whole window. A quarter remains for control messages."""
+_RECENT_ENVELOPES: Final = 16
+_Lane: TypeAlias = tuple[int, bytes]
+"""A session's number, and a lane of its outbox."""
 _SHORT_QUEUE_BYTES: Final = 262_144
 _WRITER_TURN_S: Final = 0.02
 _PAUSE_FACTOR: Final = 4
@@ -80,9 +89,18 @@ class Transport:
     """The sessions of one node. The application calls its plain methods through its loop."""
 
     def __init__(
-        self, local: LocalIdentity, program: TransportCallbacks, loop: TrioLoop | AsyncioLoop, *, waits: bool
+        self,
+        local: LocalIdentity,
+        program: TransportCallbacks,
+        loop: TrioLoop | AsyncioLoop,
+        *,
+        waits: bool,
+        max_bytes_per_s: int | None,
     ) -> None:
         self._waits = waits
+        self._max_bytes_per_s = max_bytes_per_s
+        self._paid_until_s: dict[int, float] = {}
+        """For each session, the time until which the bytes that it has read use up its rate."""
         self._callbacks = program
         self._loop = loop
         self._sessions = Sessions(
@@ -91,8 +109,6 @@ class Transport:
             admit=self._admit,
             deliver=self._deliver,
             log=_log,
-            # A peer that is awaited may also fetch a whole window. A session keeps a quarter for other frames.
-            queue_limit_bytes=(_PUSH_LIMIT_BYTES + WINDOW_BYTES) * 4 // 3,
         )
         self._effects: deque[Effect] = deque()
         """The pending effects.
@@ -104,8 +120,9 @@ class Transport:
         self._progress: dict[int, tuple[int, float]] = {}
         """For each session with a queue, the bytes written to it, and since when that number has stood still."""
         self._overflowed_sessions: set[int] = set()
-        self._last_pushed: dict[int, tuple[Session, int]] = {}
-        """By number, each session that was sent payloads, and the value of its ``frames_out`` once all are written."""
+        self._outboxes: dict[int, Outbox] = {}
+        self._recent_frames: BoundedMap[int, tuple[bytes, Sequence[Frame]]] = BoundedMap(limit=_RECENT_ENVELOPES)
+        """By the identity of an envelope: the envelope, which keeps that identity unique, and its frames."""
         self._to_write: list[Session] = []
         """The sessions with new frames. A step writes them itself, which saves a task switch."""
         self._wake_event = trio.Event()
@@ -154,7 +171,7 @@ class Transport:
         except Exception as error:
             failure = error
         finally:
-            for number in list(self._last_pushed):
+            for number in list(self._outboxes):
                 self._count_unwritten(number)
         await self._loop.call(partial(self._callbacks.on_stopped, failure))
 
@@ -167,36 +184,49 @@ class Transport:
         return "not_admitted", "this key is not admitted"
 
     async def _deliver(self, events: Sequence[Event]) -> None:
-        receivers = await self._run_protocol_step(partial(self._callbacks.handle, events))
+        if isinstance(events[0], SessionOpened) and (session := self._sessions.get(events[0].session)):
+            session.limit_unsent(_SHORT_QUEUE_BYTES)
+            session.on_frame_queued = self._to_write.append
+            self._outboxes[events[0].session] = Outbox(session, self._nursery, self._to_frames)
+        lanes = await self._run_protocol_step(partial(self._callbacks.handle, events))
         match events[0]:
             case Received(number):
                 # Two readers that each waited for the session from which they read would deadlock.
-                await self._wait_for_room(receivers - {number}, _READER_LIMIT)
-            case SessionOpened(number) if session := self._sessions.get(number):
-                session.limit_unsent(_SHORT_QUEUE_BYTES)
-                session.on_frame_queued = self._to_write.append
+                await self._wait_for_room([lane for lane in lanes if lane[0] != number], _READER_LIMIT)
+                if self._max_bytes_per_s is not None:
+                    await self._limit_rate(number, events, self._max_bytes_per_s)
             case SessionClosed(number):
                 self._stalled_sessions.pop(number, None)
                 self._progress.pop(number, None)
+                self._paid_until_s.pop(number, None)
                 self._overflowed_sessions.discard(number)
                 self._count_unwritten(number)
 
+    async def _limit_rate(self, number: int, events: Sequence[Event], bytes_per_s: int) -> None:
+        """Pause a reader for the bytes that it has read. After a quiet time it may read a second's worth at once."""
+        size_bytes = sum(HEADER_BYTES + len(event.payload) for event in events if isinstance(event, Received))
+        since_s = max(self._paid_until_s.get(number, -inf), trio.current_time() - 1)
+        self._paid_until_s[number] = since_s + size_bytes / bytes_per_s
+        await trio.sleep_until(self._paid_until_s[number])
+
     def _count_unwritten(self, number: int) -> None:
         """Report the frames that an ended session has left in its queue."""
-        session, last = self._last_pushed.pop(number, (None, 0))
-        if session is not None and (count := last - session.counters.frames_out) > 0:
+        outbox = self._outboxes.pop(number, None)
+        if outbox is not None and (count := outbox.unwritten_frames):
             self.dropped_frames += count
-            LOG.warning("the session with peer %s ended with %d frames unsent", session.identity.node_key.hex(), count)
+            key = outbox.session.identity.node_key.hex()
+            LOG.warning("the session with peer %s ended with %d frames unsent", key, count)
 
     async def _run_heartbeat(self) -> None:
         while True:
             await trio.sleep(TICK_MS / 1_000)
             await self._run_protocol_step(partial(self._callbacks.handle, [TimerFired()]))
-            for number, (session, _) in list(self._last_pushed.items()):
-                self._idle_since_s(number, session)
-                if number in self._overflowed_sessions and 2 * session.queued_bytes < _PUSH_LIMIT_BYTES:
+            self._recent_frames.clear()
+            for number, outbox in list(self._outboxes.items()):
+                self._idle_since_s(number, outbox.session)
+                if number in self._overflowed_sessions and 2 * outbox.queued_bytes < _PUSH_LIMIT_BYTES:
                     self._overflowed_sessions.remove(number)
-                    link = link_id(session.identity.node_key, session.identity.name)
+                    link = link_id(outbox.session.identity.node_key, outbox.session.identity.name)
                     await self._run_protocol_step(partial(self._callbacks.on_queue_recovered, link))
 
     def _idle_since_s(self, number: int, session: Session) -> float:
@@ -213,14 +243,14 @@ class Transport:
             await self._pause_until(pause_end_s)
             self._wake_event, self._urgent_event, is_last = trio.Event(), trio.Event(), self._is_finishing
             began_s = trio.current_time()
-            receivers = await self._run_protocol_step(partial(self._callbacks.flush, False))
-            if receivers:
+            lanes = await self._run_protocol_step(partial(self._callbacks.flush, False))
+            if lanes:
                 ended_s = trio.current_time()
                 pause_end_s = ended_s + min(_PAUSE_FACTOR * (ended_s - began_s), _MAX_PAUSE_S)
-            await self._wait_for_room(receivers, _PUBLISHER_LIMIT)
+            await self._wait_for_room(lanes, _PUBLISHER_LIMIT)
         # A slow peer may need longer for its queue than a confirmation may take.
-        for number, (session, last) in list(self._last_pushed.items()) if self._waits else ():
-            await self._wait_until_written(number, session, last)
+        for number, outbox in list(self._outboxes.items()) if self._waits else ():
+            await self._wait_until_written(number, outbox)
         await self._run_protocol_step(partial(self._callbacks.flush, True))
 
     async def _pause_until(self, end_s: float) -> None:
@@ -230,42 +260,49 @@ class Transport:
                 await self._urgent_event.wait()
             await trio.lowlevel.checkpoint()  # A publisher that has woken at the same time goes first.
 
-    async def _end_when_written(self, number: int, session: Session, frames: int, sentence: str) -> None:
-        await self._wait_until_written(number, session, frames)
-        session.end("stopped", sentence)
+    async def _end_when_written(self, number: int, outbox: Outbox, sentence: str) -> None:
+        await self._wait_while(lambda: outbox.has_unwritten, number, outbox.session, _PUBLISHER_LIMIT)
+        outbox.session.end("stopped", sentence)
 
-    async def _wait_until_written(self, number: int, session: Session, frames: int) -> None:
-        await self._wait_while(lambda: session.counters.frames_out < frames, number, session, _PUBLISHER_LIMIT)
+    async def _wait_until_written(self, number: int, outbox: Outbox) -> None:
+        """Wait until a session has written as much as waits now. More may arrive for it meanwhile."""
+        counters = outbox.session.counters
+        end = counters.bytes_out + outbox.queued_bytes + outbox.body_bytes
+        await self._wait_while(
+            lambda: outbox.has_unwritten and counters.bytes_out < end, number, outbox.session, _PUBLISHER_LIMIT
+        )
 
-    async def _run_protocol_step(self, step: Callable[[], list[Effect]]) -> set[int]:
-        """Run a step of the protocol and apply its effects. Return the sessions to which it has pushed."""
+    async def _run_protocol_step(self, step: Callable[[], list[Effect]]) -> set[_Lane]:
+        """Run a step of the protocol and apply its effects. Return the lanes into which it has pushed."""
 
-        def run() -> set[int]:
+        def run() -> set[_Lane]:
             effects = step()
             self._effects.extend(effects)
-            return {effect.session for effect in effects if isinstance(effect, Send) and effect.bulk}
+            return {(effect.session, effect.lane) for effect in effects if isinstance(effect, Push)}
 
-        receivers = await self._loop.call(run)
-        frames: dict[bytes, bytes] = {}
+        lanes = await self._loop.call(run)
         while self._effects:
             match self._effects.popleft():
-                case Send(number, payload, bulk=True):
-                    frame = frames.get(payload) or frames.setdefault(payload, encode_frame(payload))
-                    if not self._push(number, payload, frame):
-                        self.dropped_frames += 1
+                case Push(number, lane, data):
+                    if not self._push(number, lane, data):
+                        self.dropped_frames += -(-len(data) // PIECE_BYTES)
+                case Send(number, payload, overtakes=False) if outbox := self._outboxes.get(number):
+                    outbox.send(payload)
+                    if outbox.queued_bytes > _QUEUE_LIMIT_BYTES:
+                        outbox.session.end("queue_overflow", "the peer does not read what it is sent")
                 case Send(number, payload):
                     self._sessions.send(number, payload)
                 case Dial(host, port):
                     self._sessions.dial(host, port)
                 case Resolve(seed):
                     self._nursery.start_soon(self._resolve, seed)
-                case Disconnect(number, code, sentence) if code == LEFT and number in self._last_pushed:
-                    self._nursery.start_soon(self._end_when_written, number, *self._last_pushed[number], sentence)
+                case Disconnect(number, code, sentence) if code == LEFT and number in self._outboxes:
+                    self._nursery.start_soon(self._end_when_written, number, self._outboxes[number], sentence)
                 case Disconnect(number, code, sentence):
                     self._sessions.end(number, code, sentence)
         while self._to_write:
             self._to_write.pop().write_nowait()
-        return receivers
+        return lanes
 
     async def _resolve(self, seed: Address) -> None:
         try:
@@ -275,30 +312,42 @@ class Transport:
         hosts = sorted({str(address[0]) for *_, address in entries})
         await self._loop.call(partial(self._callbacks.on_resolved, seed, hosts))
 
-    def _push(self, number: int, payload: bytes, frame: bytes) -> bool:
-        """Queue a frame of a payload on a session. Return False if the session has ended or its queue is full.
+    def _to_frames(self, data: bytes) -> Sequence[Frame]:
+        """Split an envelope, once for all sessions that get it at about the same time."""
+        if id(data) not in self._recent_frames:
+            frames = [(payload, encode_frame(payload)) for payload in to_payloads(data)]
+            self._recent_frames.put(id(data), (data, frames))
+        return self._recent_frames[id(data)][1]
 
-        A full queue takes no more until it is half empty. Otherwise the small first frame of a large payload would
-        still fit, and the receiver would reserve space for pieces that never come.
+    def _push(self, number: int, lane: bytes, data: bytes) -> bool:
+        """Queue an envelope on a session. Return False if the session has ended or its queue is full.
+
+        A full queue takes no more for its long lanes until it is half empty.
         """
-        session = self._sessions.get(number)
-        if session is None or session.close_reason is not None or number in self._overflowed_sessions:
+        outbox = self._outboxes.get(number)
+        if outbox is None or outbox.session.close_reason is not None:
             return False
-        is_awaited = self._waits and number not in self._stalled_sessions
-        has_room = is_awaited or session.queued_bytes + len(frame) <= _PUSH_LIMIT_BYTES
-        if has_room and session.send(payload, bulk=True, frame=frame):
-            self._last_pushed[number] = session, session.counters.frames_out + session.queued_frames
-            return True
-        self._overflowed_sessions.add(number)
-        LOG.warning("the queue for peer %s is full, so it is left behind", session.identity.node_key.hex())
-        return False
+        if lane == BODIES:
+            has_room = outbox.body_bytes <= 2 * WINDOW_BYTES
+        else:
+            is_awaited = self._waits and number not in self._stalled_sessions
+            is_short = outbox.lane_bytes(lane) < _SHORT_QUEUE_BYTES
+            if number in self._overflowed_sessions and not is_short:
+                return False
+            has_room = outbox.queued_bytes + len(data) <= _PUSH_LIMIT_BYTES + WINDOW_BYTES * (is_awaited or is_short)
+        if has_room:
+            outbox.push(lane, data)
+        elif number not in self._overflowed_sessions:
+            self._overflowed_sessions.add(number)
+            LOG.warning("the queue for peer %s is full, so it is left behind", outbox.session.identity.node_key.hex())
+        return has_room
 
-    async def _wait_for_room(self, numbers: set[int], limit: _Limit) -> None:
-        """Wait until these sessions have room, or have stalled. Their timeouts run concurrently."""
-        for number in numbers if self._waits else ():
-            session = self._sessions.get(number)
-            if session is not None and (session.queued_bytes or number in self._stalled_sessions):
-                await self._wait_while(partial(_is_full, session, limit), number, session, limit)
+    async def _wait_for_room(self, lanes: Iterable[_Lane], limit: _Limit) -> None:
+        """Wait until these lanes have room, or their sessions have stalled. The timeouts run concurrently."""
+        for number, lane in lanes if self._waits else ():
+            outbox = self._outboxes.get(number)
+            if outbox is not None and (outbox.queued_bytes or number in self._stalled_sessions):
+                await self._wait_while(partial(_is_full, outbox, lane, limit), number, outbox.session, limit)
 
     async def _wait_while(self, condition: Callable[[], bool], number: int, session: Session, limit: _Limit) -> None:
         stalled, counters = self._stalled_sessions, session.counters
@@ -316,8 +365,10 @@ class Transport:
                 LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, limit.timeout_s)
 
 
-def _is_full(session: Session, limit: _Limit) -> bool:
-    return session.queued_bytes >= limit.queue_bytes
+def _is_full(outbox: Outbox, lane: bytes, limit: _Limit) -> bool:
+    if lane == BODIES:
+        return outbox.body_bytes >= WINDOW_BYTES
+    return outbox.queued_bytes >= limit.queue_bytes and outbox.lane_bytes(lane) >= _SHORT_QUEUE_BYTES
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:

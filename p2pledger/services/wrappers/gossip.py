@@ -238,9 +238,11 @@ class BlockingNode(_ThreadedNode):
         """Like ``Node.flush``."""
         self._thread.call(partial(self._thread.node.flush, timeout_s=timeout_s))
 
-    def subscribe(self, topic: str, *, max_messages: int = 65_536) -> BlockingSubscription[Message]:
+    def subscribe(
+        self, topic: str, *, prefix: bool = False, max_messages: int = 65_536
+    ) -> BlockingSubscription[Message]:
         """Like ``Node.subscribe``."""
-        subscribe = partial(self._thread.node.subscribe, topic, max_messages=max_messages)
+        subscribe = partial(self._thread.node.subscribe, topic, prefix=prefix, max_messages=max_messages)
         return BlockingSubscription(self._thread, subscribe)
 
     def watch_peers(self) -> BlockingSubscription[PeerEvent]:
@@ -279,9 +281,9 @@ class AsyncioNode(_ThreadedNode):
         """Like ``Node.flush``."""
         await self._thread.call_async(partial(self._thread.node.flush, timeout_s=timeout_s))
 
-    def subscribe(self, topic: str, *, max_messages: int = 65_536) -> Subscription:
+    def subscribe(self, topic: str, *, prefix: bool = False, max_messages: int = 65_536) -> Subscription:
         """Like ``Node.subscribe``."""
-        blocking = BlockingNode(self._thread).subscribe(topic, max_messages=max_messages)
+        blocking = BlockingNode(self._thread).subscribe(topic, prefix=prefix, max_messages=max_messages)
         return Subscription(blocking._inbox, blocking.close, blocking._wait_async)
 
     def watch_peers(self) -> PeerEvents:

@@ -9,7 +9,7 @@ from heapq import heappop, heappush
 from itertools import count
 
 from p2pledger.engine.gossip.dialling import DialTarget
-from p2pledger.engine.gossip.links import TICK_MS, link_id
+from p2pledger.engine.gossip.links import TICK_MS, Push, link_id, to_payloads
 from p2pledger.engine.gossip.membership import Resolve
 from p2pledger.engine.gossip.mesh import Mesh
 from p2pledger.engine.network.effects import Dial, Disconnect, Send
@@ -33,8 +33,16 @@ class Node:
         keypair, run_id = Keypair.from_seed(network.random.randbytes(32)), network.random.randbytes(8)
         self.address, self.identity = address, Identity(keypair.public_key, OBSERVER, run_id.hex())
         self.link, self.warnings = link_id(keypair.public_key, run_id.hex()), []
+        self.topics, self.numbers = {"t"}, {}
         self.mesh = Mesh(
-            bytes(32), keypair, run_id, validate=validate, warn=self.warn, now_ms=network.now_ms, is_ordered=is_ordered
+            bytes(32),
+            keypair,
+            run_id,
+            validate=validate,
+            is_subscribed=lambda topic: topic in self.topics,
+            warn=self.warn,
+            now_ms=network.now_ms,
+            is_ordered=is_ordered,
         )
         self.sessions, self.arrivals_ms, self.delivered = {}, {}, Counter()
         self.received_bytes = self.pushed_frames = self.side = 0
@@ -66,9 +74,10 @@ class Network:
         self._after(self.random.randrange(TICK_MS), self._tick, node)
         return node
 
-    def publish(self, node, *payloads):
+    def publish(self, node, *payloads, topic="t"):
         for data in payloads:
-            node.mesh.publish("t", data)
+            node.numbers[data] = node.mesh.counters.published
+            node.mesh.publish(topic, data)
         node.mesh.sign_and_send(self.now_ms, WALL_MS + self.now_ms)
         self._apply_effects(node)
 
@@ -126,21 +135,28 @@ class Network:
                 stream = message.origin, message.run_id
                 assert not node.is_ordered or message.sequence > node.last_numbers.get(stream, -1)
                 node.last_numbers[stream] = message.sequence
-                node.delivered[message.data] += 1
-                node.arrivals_ms[message.data] = self.now_ms
+                if message.topic in node.topics:
+                    node.delivered[message.data] += 1
+                    node.arrivals_ms[message.data] = self.now_ms
             node.has_held |= bool(node.mesh.ordering.held_bytes)
             self._apply_effects(node)
 
     def _apply_effects(self, node):
         frames = {}
+
+        def send(session, payloads):
+            if session not in frames:
+                other, delay_ms = node.sessions[session]
+                self._after(delay_ms, self._deliver, node, other, frames.setdefault(session, []))
+            frames[session] += [Received(session, payload) for payload in payloads]
+
         for effect in node.mesh.take_effects(self.now_ms):
             match effect:
-                case Send(session, payload, bulk) if session in node.sessions and not (bulk and node.is_queue_full):
-                    if session not in frames:
-                        other, delay_ms = node.sessions[session]
-                        self._after(delay_ms, self._deliver, node, other, frames.setdefault(session, []))
-                    frames[session].append(Received(session, payload))
-                    node.pushed_frames += bulk
+                case Send(session, payload) if session in node.sessions:
+                    send(session, [payload])
+                case Push(session, _, data) if session in node.sessions and not node.is_queue_full:
+                    send(session, payloads := to_payloads(data))
+                    node.pushed_frames += len(payloads)
                 case Disconnect(session):
                     self._close(node, session)
                 case Resolve(seed):

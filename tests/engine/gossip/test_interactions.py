@@ -6,7 +6,7 @@ import time
 import pytest
 
 from p2pledger import gossip
-from p2pledger.engine.gossip import broadcast, streams, transport
+from p2pledger.engine.gossip import broadcast, draining, streams, transport
 from p2pledger.engine.gossip.broadcast import FAN_OUT
 from p2pledger.engine.gossip.control import Fetch, Offers
 from p2pledger.engine.gossip.dialling import DialTarget
@@ -47,7 +47,9 @@ def test_leave_sends_earlier_messages_to_a_peer_that_is_not_a_child():
     assert (remote.delivered[b"last"], remote.counters.missing) == (1, 0)
 
 
-def test_a_large_message_survives_the_end_of_its_first_sender():
+def test_a_large_message_survives_the_end_of_its_first_sender(monkeypatch):
+    """The origin pushes it without a notice, as a node of 0.7.0 does."""
+    monkeypatch.setattr("p2pledger.engine.gossip.mesh.LARGE_MESSAGE_BYTES", 10**9)
     network = Network()
     origin, relay, receiver = linked(network, 3, 3)
     network.add(peers=[receiver])
@@ -169,7 +171,8 @@ def slow_validator(pause_s):
 
 
 @pytest.mark.slow
-def test_a_slow_node_that_catches_up_still_sets_the_pace(monkeypatch):
+@pytest.mark.parametrize("size", [25_000, 50_000])
+def test_a_slow_node_that_catches_up_still_sets_the_pace(monkeypatch, size):
     """All queues and the window have an eighth of their size."""
     for module in broadcast, streams:
         monkeypatch.setattr(module, "WINDOW_BYTES", module.WINDOW_BYTES // 8)
@@ -178,21 +181,26 @@ def test_a_slow_node_that_catches_up_still_sets_the_pace(monkeypatch):
     for name in "_READER_LIMIT", "_PUBLISHER_LIMIT":
         limit = getattr(transport, name)
         monkeypatch.setattr(transport, name, limit._replace(queue_bytes=limit.queue_bytes // 8))
-    with gossip.start(validate=slow_validator(0.01)) as slow, gossip.start() as relay, gossip.start() as origin:
+    for name in "_WAVE_BYTES", "_MAX_UNDRAINED_BYTES":
+        monkeypatch.setattr(draining, name, getattr(draining, name) // 8)
+    backlog, total, validate = 7_500_000 // size, 25_000_000 // size, slow_validator(size / 5_000_000)
+    with gossip.start(validate=validate) as slow, gossip.start() as relay, gossip.start() as origin:
+        messages = slow.subscribe("t")
         origin.join(relay.address)
-        for number in range(500):
-            if number == 150:  # The backlog fits the window, but not the queue.
-                wait_until(lambda: relay.counters.received, lambda count: count == 150, timeout_s=50, interval_s=0.1)
+        for number in range(total):
+            if number == backlog:  # It fits the window, but not the queue.
+                wait_until(lambda: relay.counters.received, backlog.__eq__, timeout_s=50, interval_s=0.1)
                 slow.join(relay.address)
-                slow.subscribe("t").receive()
-            origin.publish("t", bytes(50_000))
-        wait_until(lambda: slow.counters.received, lambda count: count == 500, timeout_s=50, interval_s=0.1)
+                messages.receive(timeout_s=50)
+            origin.publish("t", bytes(size))
+        wait_until(lambda: slow.counters.received, total.__eq__, timeout_s=50, interval_s=0.1)
         assert relay.counters.dropped_frames == 0
 
 
 @pytest.mark.slow
 def test_leave_after_a_burst_loses_nothing_at_a_slow_peer():
     with gossip.start() as origin, gossip.start(validate=slow_validator(0.01)) as slow:
+        slow.subscribe("t")
         origin.join(slow.address)
         for _ in range(400):
             origin.publish("t", bytes(50_000))

@@ -10,6 +10,7 @@ from p2pledger.engine.gossip.control import CONTROL_TYPES, LinkStatus
 from p2pledger.engine.gossip.dialling import DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES, MAX_MESSAGE_BYTES, Envelope
+from p2pledger.engine.gossip.links import Push, to_payloads
 from p2pledger.engine.gossip.mesh import Mesh
 from p2pledger.engine.network.effects import Dial, Disconnect, Send
 from p2pledger.engine.network.events import OBSERVER, DialFailed, Identity, Received, SessionClosed, SessionOpened
@@ -44,7 +45,13 @@ class Node:
     def __init__(self, validate=None):
         self.warnings = []
         self.mesh = Mesh(
-            NETWORK, OWN, bytes(8), validate=validate, warn=lambda _, text: self.warnings.append(text), is_ordered=False
+            NETWORK,
+            OWN,
+            bytes(8),
+            validate=validate,
+            is_subscribed=bool,
+            warn=lambda _, text: self.warnings.append(text),
+            is_ordered=False,
         )
         for number, keypair in enumerate(NEIGHBOURS):
             self.mesh.handle([SessionOpened(number, Identity(keypair.public_key, OBSERVER, ""))], 0, WALL_MS)
@@ -65,7 +72,12 @@ class Node:
         return [x for x in effects if not isinstance(x, Send) or msgpack.unpackb(x.payload)[0] not in CONTROL_TYPES]
 
     def sent(self):
-        return [(each.session, decode_message(each.payload)) for each in self.effects() if isinstance(each, Send)]
+        sends = [each for each in self.effects() if isinstance(each, Send | Push)]
+        return [
+            (each.session, decode_message(payload))
+            for each in sends
+            for payload in (to_payloads(each.data) if isinstance(each, Push) else [each.payload])
+        ]
 
 
 def test_the_envelope_is_as_the_protocol_page_says():

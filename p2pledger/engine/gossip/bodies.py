@@ -1,0 +1,321 @@
+"""Fetches the data of large messages, for this node's subscriptions and for its peers. No I/O.
+
+A large message spreads as a signed *notice*, which has its topic and takes its place in the stream. Its envelope, the
+*body*, moves only on request. A subscriber asks the peer that brought the notice, which asks likewise if it lacks the
+body. Each of them had the notice earlier than the one that asks, so the requests form no cycle and end at the origin.
+
+No node announces its subscriptions. A subscription therefore holds as soon as it is made, however far the origin is.
+
+If that path fails, the node *seeks* the body. The question floods the network, and the answer of a node that has the
+body returns along its path. Each node on that path then knows whom to ask. A peer is asked once for each body, so a
+false answer cannot keep a node from another peer.
+
+Timeouts count ticks, as in ``fetching.py``.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from p2pledger.engine.gossip.control import MAX_ITEMS, BodyAnswer, BodyState, Fetch, WantBodies
+from p2pledger.engine.gossip.duplicates import to_ranges
+from p2pledger.engine.gossip.links import KEY_BYTES, TICK_MS, Links
+from p2pledger.engine.gossip.streams import WINDOW_MS, Stream, Streams
+
+_MAX_NEEDS: Final = 65_536
+_MAX_NEEDS_OF_STREAM: Final = 8_192
+"""An origin's window holds a quarter as many bodies."""
+_ANSWER_TICKS: Final = 20
+"""How long a request may bring nothing before the body is sought. It doubles with each further peer, up to 16 s."""
+_SEEK_TICKS: Final = 5
+"""The least interval between two floods for one body."""
+_MAX_TICKS: Final = WINDOW_MS // TICK_MS
+_GIVE_UP_TICKS: Final = {BodyState.GONE: 50, BodyState.REJECTED: 5}
+"""How long another path has to supply a body after such an answer."""
+
+
+@dataclass(slots=True)
+class _Need:
+    """What this node does about one body that it lacks."""
+
+    supplier: bytes
+    """The link that leads to the body, if one is known."""
+    began_tick: int
+    asked_tick: int = 0
+    sought_tick: int = -_SEEK_TICKS
+    topic: str = ""
+    """Set while a subscription of this node awaits the message."""
+    is_kept: bool = False
+    """Whether the node fetches the body for peers that cannot ask in time."""
+    askers: set[bytes] = field(default_factory=set)
+    seekers: set[bytes] = field(default_factory=set)
+    asked: set[bytes] = field(default_factory=set)
+    is_seeking: bool = False
+    refusal: tuple[BodyState, int] | None = None
+    """The answer after which the body is given up, and the tick of that."""
+    is_rejected: bool = False
+    """Whether this node's application has rejected the message."""
+
+    @property
+    def is_wanted(self) -> bool:
+        return bool(self.topic or self.askers or self.is_kept)
+
+
+@dataclass(slots=True)
+class _Needs:
+    """The needs of one stream, by number."""
+
+    stream: Stream
+    by_number: dict[int, _Need] = field(default_factory=dict)
+    awaited: list[int] = field(default_factory=list)
+    """The numbers that subscriptions await, sorted."""
+    progress_tick: int = 0
+    """When the first wanted body last arrived. Those behind it in a peer's queue are not late."""
+
+
+class Bodies:
+    """The bodies that one node fetches and serves. Call ``flush`` after a group of other calls."""
+
+    def __init__(
+        self, links: Links, streams: Streams, is_subscribed: Callable[[str], bool], warn: Callable[[str, str], None]
+    ) -> None:
+        self._links = links
+        self._streams = streams
+        self._is_subscribed = is_subscribed
+        self._warn = warn
+        self._needs: dict[bytes, _Needs] = {}
+        self._count = self._tick = self._lost_count = 0
+        self._requests: dict[tuple[bytes, bytes, bool], list[int]] = {}
+        """The numbers to request, by link, stream and ``seeks``."""
+        self._answers: dict[tuple[bytes, bytes, BodyState], list[int]] = {}
+        self.given_up: list[tuple[Stream, int]] = []
+        """The awaited messages that will not be delivered. The owner empties the list."""
+        self.withheld_count = 0
+
+    @property
+    def missing_count(self) -> int:
+        return self._lost_count + sum(len(needs.awaited) for needs in list(self._needs.values()))
+
+    def awaits(self, stream: Stream, start: int, end: int) -> bool:
+        """Return whether a subscription awaits a message in this range."""
+        needs = self._needs.get(stream.id)
+        return needs is not None and bisect_left(needs.awaited, start) < bisect_left(needs.awaited, end)
+
+    def is_fetching(self, stream: Stream, end: int) -> bool:
+        """Return whether a body below ``end`` has yet to arrive, for this node or for a peer."""
+        needs = self._needs.get(stream.id)
+        return needs is not None and any(number < end and need.is_wanted for number, need in needs.by_number.items())
+
+    def lacks(self, stream: Stream, number: int) -> bool:
+        """Return whether this node has had a message's notice, and has yet to handle its body."""
+        need = self._need(stream, number)
+        return need is not None and not need.is_rejected
+
+    def on_notice(self, stream: Stream, number: int, topic: str, *, is_owed: bool) -> bool:
+        """Take a new notice that the window has. Return whether a subscription now awaits its body."""
+        is_awaited = is_owed and self._is_subscribed(topic)
+        if not is_awaited and not self._links.has_peer_without_notices:
+            return False
+        need = self._need(stream, number)
+        if need is None:
+            if is_awaited:
+                self._count_loss(stream)
+            return False
+        need.is_kept |= self._links.has_peer_without_notices
+        if is_awaited:
+            need.topic = topic
+            insort(self._needs[stream.id].awaited, number)
+        self._ask(stream, number, need)
+        return is_awaited
+
+    def keep(self, stream: Stream, since_ms: int) -> None:
+        """Fetch the bodies of the notices that have arrived since a time."""
+        for numbers, end, arrived_ms, _ in stream.stored:
+            for number in numbers if arrived_ms >= since_ms and end in stream.notice_sources else ():
+                if (need := self._need(stream, number)) is not None and not need.is_rejected:
+                    need.is_kept = True
+                    self._ask(stream, number, need)
+
+    def on_body(self, link: bytes, stream: Stream, number: int, data: bytes | None, now_ms: int) -> bool:
+        """Take a body that this node ``lacks``, or None for a rejected one. Return whether it was awaited."""
+        needs = self._needs[stream.id]
+        need = needs.by_number[number]
+        if not any(other < number and each.is_wanted for other, each in needs.by_number.items()):
+            needs.progress_tick = self._tick
+        was_awaited = self._stop_awaiting(needs, number, need)
+        if data is None:
+            self._answer(need.askers, stream, number, BodyState.REJECTED)
+            needs.by_number[number] = _Need(b"", self._tick, is_rejected=True)
+            return was_awaited
+        self._streams.store_body(stream, number, data, now_ms)
+        for asker in sorted(need.askers - {link}):
+            self._links.push_body(asker, stream.id, data)
+        self._answer(need.seekers - need.askers - {link}, stream, number, BodyState.FOUND)
+        self._remove(needs, number)
+        return was_awaited
+
+    def serve(self, link: bytes, stream: Stream, numbers: Iterable[int], *, seeks: bool = False) -> None:
+        """Send a peer these bodies, now or when they arrive. With ``seeks``, tell it only whether they can be had."""
+        for number in numbers:
+            if (data := stream.body(number)) is not None:
+                if seeks:
+                    self._answer([link], stream, number, BodyState.FOUND)
+                else:
+                    self._links.push_body(link, stream.id, data)
+            elif stream is self._streams.own:
+                self._answer([link], stream, number, BodyState.GONE)
+            elif (need := self._need(stream, number)) is None:
+                self._answer([] if seeks else [link], stream, number, BodyState.UNKNOWN)
+            elif need.is_rejected:
+                self._answer([link], stream, number, BodyState.REJECTED)
+            elif seeks:
+                need.seekers.add(link)
+                self._seek(stream, number, need, source=link)
+            else:
+                need.askers.add(link)
+                self._ask(stream, number, need)
+
+    def receive(self, link: bytes, message: WantBodies | BodyAnswer) -> None:
+        stream = self._streams.by_id.get(message.stream)
+        if isinstance(message, WantBodies):
+            if stream is not None:
+                self.serve(link, stream, dict.fromkeys(message.numbers), seeks=message.seeks)
+            elif not message.seeks:
+                self._links.send_first(link, BodyAnswer(message.stream, message.numbers, BodyState.UNKNOWN))
+        elif (needs := self._needs.get(message.stream)) is not None:
+            for number in message.numbers:
+                if (need := needs.by_number.get(number)) is not None and not need.is_rejected:
+                    self._on_answer(link, needs.stream, number, need, BodyState(message.state))
+
+    def on_closed(self, link: bytes) -> None:
+        for needs in self._needs.values():
+            for number, need in needs.by_number.items():
+                for links in need.askers, need.seekers, need.asked:
+                    links.discard(link)
+                if need.supplier == link:
+                    need.supplier = b""
+                    self._ask(needs.stream, number, need)
+
+    def tick(self) -> None:
+        self._tick += 1
+        for needs in list(self._needs.values()):
+            for number, need in list(needs.by_number.items()):
+                if need.topic and not self._is_subscribed(need.topic):
+                    self._stop_awaiting(needs, number, need)
+                    self.given_up.append((needs.stream, number))
+                is_refused = need.refusal is not None and need.refusal[1] <= self._tick
+                since_tick = max(need.began_tick, needs.progress_tick) if need.is_wanted else need.began_tick
+                if is_refused or self._tick >= since_tick + _MAX_TICKS:
+                    self._give_up(needs, number, need)
+                elif need.is_wanted and self._is_late(needs, need):
+                    need.is_seeking, need.asked_tick = True, self._tick
+                    self._seek(needs.stream, number, need)
+
+    def flush(self) -> None:
+        """Send the requests and answers that have collected."""
+        for (link, stream_id, seeks), numbers in self._requests.items():
+            for portion in _portions(numbers):
+                if self._links.takes_notices(link):
+                    self._links.send_first(link, WantBodies(stream_id, portion, seeks))
+                else:  # It has the bodies of all messages that it knows.
+                    self._links.send(link, Fetch(stream_id, 0, tuple(to_ranges(portion)), False))
+        for (link, stream_id, state), numbers in self._answers.items():
+            for portion in _portions(numbers) if self._links.takes_notices(link) else ():
+                self._links.send_first(link, BodyAnswer(stream_id, portion, state.value))
+        self._requests.clear()
+        self._answers.clear()
+
+    def _need(self, stream: Stream, number: int) -> _Need | None:
+        """Return the need of a body. It begins one if the window has only the notice, and there is room."""
+        needs = self._needs.get(stream.id)
+        if needs is not None and number in needs.by_number:
+            return needs.by_number[number]
+        source = stream.notice_source(number)
+        if not source or stream.body(number) is not None or self._count >= _MAX_NEEDS:
+            return None
+        needs = needs or self._needs.setdefault(stream.id, _Needs(stream))
+        if len(needs.by_number) >= _MAX_NEEDS_OF_STREAM:
+            return None
+        self._count += 1
+        need = needs.by_number[number] = _Need(source if source in self._links.sessions else b"", self._tick)
+        return need
+
+    def _remove(self, needs: _Needs, number: int) -> None:
+        del needs.by_number[number]
+        self._count -= 1
+        if not needs.by_number:
+            del self._needs[needs.stream.id]
+
+    def _ask(self, stream: Stream, number: int, need: _Need) -> None:
+        """Request a wanted body from its supplier, or seek one."""
+        if not need.is_wanted or need.supplier in need.asked:
+            return
+        need.asked_tick = self._tick
+        if need.supplier:
+            need.asked.add(need.supplier)
+            self._requests.setdefault((need.supplier, stream.id, False), []).append(number)
+        else:
+            self._seek(stream, number, need)
+
+    def _seek(self, stream: Stream, number: int, need: _Need, source: bytes = b"") -> None:
+        need.is_seeking |= need.supplier not in need.asked
+        if self._tick >= need.sought_tick + _SEEK_TICKS:
+            need.sought_tick = self._tick
+            for link in sorted(self._links.revisions.keys() - {source}):
+                self._requests.setdefault((link, stream.id, True), []).append(number)
+
+    def _is_late(self, needs: _Needs, need: _Need) -> bool:
+        if not need.supplier:
+            return self._tick >= need.asked_tick + 2 * _SEEK_TICKS
+        patience_ticks = _ANSWER_TICKS << min(max(len(need.asked) - 1, 0), 3)
+        return self._tick >= max(need.asked_tick, needs.progress_tick) + patience_ticks
+
+    def _on_answer(self, link: bytes, stream: Stream, number: int, need: _Need, state: BodyState) -> None:
+        if state == BodyState.FOUND:
+            need.refusal = None
+            if need.is_seeking and link not in need.asked:
+                need.supplier, need.is_seeking = link, False
+                self._ask(stream, number, need)
+            self._answer(need.seekers - {link}, stream, number, state)
+            need.seekers.clear()
+            return
+        is_from_supplier = link == need.supplier
+        has_other_supplier = not is_from_supplier and need.supplier in need.asked
+        if state != BodyState.UNKNOWN and need.refusal is None and not has_other_supplier:
+            need.refusal = state, self._tick + _GIVE_UP_TICKS[state]
+            self._answer((need.askers | need.seekers) - {link}, stream, number, state)
+        if is_from_supplier:
+            need.supplier = b""
+            self._ask(stream, number, need)
+
+    def _answer(self, links: Iterable[bytes], stream: Stream, number: int, state: BodyState) -> None:
+        for link in sorted(links):
+            self._answers.setdefault((link, stream.id, state), []).append(number)
+
+    def _stop_awaiting(self, needs: _Needs, number: int, need: _Need) -> bool:
+        was_awaited, need.topic = bool(need.topic), ""
+        if was_awaited:
+            del needs.awaited[bisect_left(needs.awaited, number)]
+        return was_awaited
+
+    def _give_up(self, needs: _Needs, number: int, need: _Need) -> None:
+        if self._stop_awaiting(needs, number, need):
+            self.given_up.append((needs.stream, number))
+            if need.refusal is not None and need.refusal[0] == BodyState.REJECTED:
+                self.withheld_count += 1
+            else:
+                self._count_loss(needs.stream)
+        self._answer(need.askers, needs.stream, number, BodyState.UNKNOWN)
+        self._remove(needs, number)
+
+    def _count_loss(self, stream: Stream) -> None:
+        self._lost_count += 1
+        self._warn("missing", f"a large message of {stream.id[:KEY_BYTES].hex()} is missing: no peer has supplied it")
+
+
+def _portions(numbers: list[int]) -> list[tuple[int, ...]]:
+    ascending = sorted(set(numbers))
+    return [tuple(ascending[at : at + MAX_ITEMS]) for at in range(0, len(ascending), MAX_ITEMS)]
