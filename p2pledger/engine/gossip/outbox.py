@@ -18,6 +18,7 @@ from typing import Final, TypeAlias
 import trio
 
 from p2pledger.engine.gossip.links import BODIES
+from p2pledger.engine.gossip.subscription import Signal
 from p2pledger.engine.network.transport.session import Session
 
 _SESSION_BYTES: Final = 131_072
@@ -44,6 +45,7 @@ class Outbox:
         self._bodies: deque[bytes] = deque()
         self._body_frames: deque[Frame] = deque()
         self._is_feeding = False
+        self._fed = Signal()
         self._waiting_bytes = 0
         self._last_payload_frame = 0
         """The session's ``frames_out`` once it has written the envelopes that it has been given."""
@@ -67,6 +69,13 @@ class Outbox:
 
     def lane_bytes(self, lane: bytes) -> int:
         return max(self._next_turns.get(lane, 0) - self._turn, 0)
+
+    async def wait_for_progress(self) -> None:
+        """Wait until the session has written something, or has ended. Something must be unwritten."""
+        if self._is_feeding:
+            await self._fed.wait()
+        else:
+            await self.session.wait_queued_below(self.session.queued_bytes)
 
     def send(self, payload: bytes) -> None:
         """Queue a control message."""
@@ -136,4 +145,6 @@ class Outbox:
             self._feed_now()
             self.session.write_nowait()
             await trio.lowlevel.checkpoint()
+            self._fed.wake()
         self._is_feeding = False
+        self._fed.wake()

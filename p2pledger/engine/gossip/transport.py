@@ -261,7 +261,7 @@ class Transport:
             await trio.lowlevel.checkpoint()  # A publisher that has woken at the same time goes first.
 
     async def _end_when_written(self, number: int, outbox: Outbox, sentence: str) -> None:
-        await self._wait_while(lambda: outbox.has_unwritten, number, outbox.session, _PUBLISHER_LIMIT)
+        await self._wait_while(lambda: outbox.has_unwritten, number, outbox, _PUBLISHER_LIMIT)
         outbox.session.end("stopped", sentence)
 
     async def _wait_until_written(self, number: int, outbox: Outbox) -> None:
@@ -269,7 +269,7 @@ class Transport:
         counters = outbox.session.counters
         end = counters.bytes_out + outbox.queued_bytes + outbox.body_bytes
         await self._wait_while(
-            lambda: outbox.has_unwritten and counters.bytes_out < end, number, outbox.session, _PUBLISHER_LIMIT
+            lambda: outbox.has_unwritten and counters.bytes_out < end, number, outbox, _PUBLISHER_LIMIT
         )
 
     async def _run_protocol_step(self, step: Callable[[], list[Effect]]) -> set[_Lane]:
@@ -347,19 +347,20 @@ class Transport:
         for number, lane in lanes if self._waits else ():
             outbox = self._outboxes.get(number)
             if outbox is not None and (outbox.queued_bytes or number in self._stalled_sessions):
-                await self._wait_while(partial(_is_full, outbox, lane, limit), number, outbox.session, limit)
+                await self._wait_while(partial(_is_full, outbox, lane, limit), number, outbox, limit)
 
-    async def _wait_while(self, condition: Callable[[], bool], number: int, session: Session, limit: _Limit) -> None:
+    async def _wait_while(self, condition: Callable[[], bool], number: int, outbox: Outbox, limit: _Limit) -> None:
+        session = outbox.session
         stalled, counters = self._stalled_sessions, session.counters
         if number in stalled and (
-            session.queued_bytes < _SHORT_QUEUE_BYTES or counters.bytes_out > stalled[number] + _RECOVERY_BYTES
+            outbox.queued_bytes < _SHORT_QUEUE_BYTES or counters.bytes_out > stalled[number] + _RECOVERY_BYTES
         ):
             del stalled[number]
         while condition() and session.close_reason is None and number not in stalled:
             sent_bytes, deadline = counters.bytes_out, self._idle_since_s(number, session) + limit.timeout_s
             # The writer gets a turn in any case, since this process may be the one that was paused.
             with trio.move_on_at(max(deadline, trio.current_time() + _WRITER_TURN_S)) as waiting:
-                await session.wait_queued_below(session.queued_bytes)
+                await outbox.wait_for_progress()
             if waiting.cancelled_caught and counters.bytes_out == sent_bytes and number not in stalled:
                 stalled[number], key = sent_bytes, session.identity.node_key.hex()
                 LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, limit.timeout_s)
