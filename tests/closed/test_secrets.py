@@ -52,6 +52,7 @@ OF_APPLICATIONS = (
     *("/application", "/application/events", "/application/queries/{method}", "/application/results/{id}"),
     *("/views/application", "/views/application_events", "/views/application_query", "/views/application_result"),
     *("/views/application_status", "/views/application_wake_ups", "/application/wake-ups"),
+    *("/views/application_query_by", "/views/application_results", "/views/application_event_selection"),
 )
 """This market's genesis names no application."""
 
@@ -88,7 +89,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "only": ["breaks"],
         "accounts": accounts,
         "identifiers": [*accounts, *every],
-        **dict.fromkeys(("method", "arguments", "start", "is_keyed", "after_number"), ()),
+        **dict.fromkeys(("method", "arguments", "start", "is_keyed", "after_number", "names"), ()),
         "assets": [asset_text(BOND)],
         "instructions": records["instruction"],
         "drafts": records["draft"],

@@ -82,6 +82,7 @@ def test_after_the_duplicate_window_only_prices_coupons_and_programs_grow(tmp_pa
     unplayed.add("affirmation")  # No side waits at the end of a day.
     unplayed |= {"application", "application_events", "application_query"}  # Its genesis names none.
     unplayed |= {"application_status", "application_wake_ups"}
+    unplayed |= {"application_query_by", "application_event_selection"}
     refused = {name for name, view in after["views"].items() if view["refusal"]}
     assert refused == {
         *unplayed,

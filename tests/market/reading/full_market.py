@@ -98,6 +98,7 @@ def add_programs(world):
     operation = encode(assembly.call(program, "any").values())
     values = {"program": program, "file": "code", "time_ms": 0, "valid_until": 0, "transaction": bytes(32)}
     values |= {"method": "any", "is_keyed": 0, "after_number": 0, "application_result()": {"height": 1}}
+    values |= {"application_results()": {"height": 1}, "application_query_by()": {"by": ALICE}, "names": ()}
     trial = {"operation": operation}
     return {**values, "programs()": {"party": BROKER}, "program_simulation()": trial, "program_trace()": trial}
 

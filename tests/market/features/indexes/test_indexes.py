@@ -81,9 +81,11 @@ def arguments_of(name, own):
         return DAVE, bytes(16), b"", b"", b""
     known |= {"only": "", "instructions": (own,), "records": (own,), "identifiers": (DAVE, BOND)}
     known |= {"own_reference": "mine", "common_reference": "", "first_day": 0, "last_day": 100_000}
-    known |= {"method": "any", "is_keyed": 0, "after_number": 0}
+    known |= {"method": "any", "is_keyed": 0, "after_number": 0, "names": ()}
     if name == "affirmation":
         known["side"] = b""
+    if name == "application_query_by":
+        known["by"] = DAVE
     if name == "route":
         return DAVE, ALICE, SHARE, 1, BOND, ()
     if name == "account_keys":  # With keys it scans all accounts, in pages.
