@@ -53,6 +53,7 @@ OF_APPLICATIONS = (
     *("/views/application", "/views/application_events", "/views/application_query", "/views/application_result"),
     *("/views/application_status", "/views/application_wake_ups", "/application/wake-ups"),
     *("/views/application_query_by", "/views/application_results", "/views/application_event_selection"),
+    *("/application/store", "/application/transactions", "/application/transactions/{id}"),
 )
 """This market's genesis names no application."""
 
@@ -89,7 +90,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "only": ["breaks"],
         "accounts": accounts,
         "identifiers": [*accounts, *every],
-        **dict.fromkeys(("method", "arguments", "start", "is_keyed", "after_number", "names"), ()),
+        **dict.fromkeys(("method", "arguments", "start", "is_keyed", "after_number", "names", "prefix"), ()),
         "assets": [asset_text(BOND)],
         "instructions": records["instruction"],
         "drafts": records["draft"],

@@ -150,7 +150,8 @@ def market():
         grant(world, LimitKind.COUNTERPARTY, "alice", other, CASH, 5)
         grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
         council.propose(world, SetParameter("due_per_block", 500 + days))
-        request = requesting(ALICE, [[Transfer(ALICE, BOB, BOND, 1)]] * 2, world.now_ms + 10**9, salt())
+        steps = [[Transfer(ALICE, BOB, BOND, 2 * days + number)] for number in (1, 2)]  # Equal ones are repeats.
+        request = requesting(ALICE, steps, world.now_ms + 10**9, salt())
         world.do(request, "alice")
         world.do(posting(world, Transfer(ALICE, BOB, BOND, 1), by=other), other)
         deal = OpenRepo(ALICE, account(other), salt(), RepoKind.TITLE_TRANSFER, BOND, 1, CASH)
