@@ -5,6 +5,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.cluster.opening import AssetPlan
+from p2pledger.lab.bench.results import Results
 from p2pledger.primitives.names import AssetKind
 from tests.lab import registry
 from tests.source.modules import REPOSITORY
@@ -46,6 +47,9 @@ def test_finality_runs_flows(p2pledger_process, tmp_path):
     done = p2pledger_process(*words, *SHORT)
     assert done.code == 0
     assert {row["kind"] for row in done.values["kinds"]} == {"propose", "approve", "buy"}
+    [run] = Results.open(tmp_path / "out").runs()
+    backlog = min(due - ended for at_s, due, ended in run["series"] if at_s > 1)
+    assert backlog < run["rejected"]["application_rejected"] / 2, "a rejection is no backlog"
 
 
 @pytest.fixture(scope="module")

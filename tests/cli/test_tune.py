@@ -18,6 +18,7 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.tune import from_network
 from p2pledger.primitives.errors import BadConfiguration
 from tests.cli.commands import environment
+from tests.lab import registry
 from tests.lab.bench.surfaces import Surface, valley
 
 
@@ -195,3 +196,12 @@ def test_ctrl_c_in_a_real_run_keeps_the_earlier_ones_and_leaves_no_process(
     assert (results.status, results.rows[0]["correct"], next(results.runs())["phase"]) == ("partial", True, "search")
     assert results.rows[0]["latency_ms"] > 0
     assert "<b>partial</b>" in (tmp_path / "out/report.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.slow
+def test_an_application_gets_no_block_above_its_safe_one(tune):
+    found = tune("--application", f"{registry.__file__}:Registry", "--set", "view_timeout_ms=100", "--json").values
+    recommended = found["recommended"]
+    assert f"safe block of this workload has {recommended['block_bytes']:,} bytes" in found["findings"]
+    assert recommended["max_batch_bytes"] == recommended["block_bytes"] < 262_144
+    assert max(row["block_bytes"] for row in found["rows"]) == recommended["block_bytes"]

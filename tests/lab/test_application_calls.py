@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.engine.directory.applications import read_application
 from p2pledger.lab.application_calls import Workload
-from p2pledger.lab.bench.size.safe_block import find_safe_block
+from p2pledger.lab.bench.safe_block import find_safe_block
 from p2pledger.lab.workload_chain import WorkloadChain
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError

@@ -289,7 +289,7 @@ class Run:
     """The result of a plan. Counts and latencies cover the orders after the warm-up.
 
     submitted = committed + rejected + timed_out + unfinished. ``series``: every quarter of a second after the opening
-    of the window, how many orders had fallen due and how many were final, from the first.
+    of the window, how many orders had fallen due and how many were final or refused as expected.
     """
 
     plan: Plan
@@ -683,7 +683,7 @@ async def sample_series(
     while True:
         await trio.sleep(_SAMPLE_S)
         elapsed_s = trio.current_time() - load.started_s
-        series.append((round(elapsed_s, 3), load.due_by(elapsed_s), tally.committed))
+        series.append((round(elapsed_s, 3), load.due_by(elapsed_s), tally.committed + tally.declined))
         if tally.recent_s:
             median_s = percentile(sorted(tally.recent_s), 0.5)
             tally.medians_ms.append((round(elapsed_s, 3), round(1_000 * median_s, 3)))

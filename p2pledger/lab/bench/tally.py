@@ -52,6 +52,8 @@ class Tally:
         self.medians_ms: list[tuple[float, float]] = []
         """Samples of the median of ``recent_s``, with their times."""
         self.ended = self.committed = self.order_bytes = 0
+        self.declined = 0
+        """The orders that the workload's own rules have refused. They are not committed, and no backlog either."""
         self.forgotten = 0
         """The number of orders after the warm-up that timed out, and that the generator no longer holds."""
         self.committed_in_window = 0
@@ -120,6 +122,8 @@ class Tally:
         self.order_bytes += sum([len(flight.order.data) for flight in flights])
         moments = [flight.due_s for flight in flights]
         if any(ended.codes):
+            for flight, code in zip(flights, ended.codes, strict=True):
+                self.declined += bool(code) and code in (Reason.APPLICATION_REJECTED, flight.order.expected)
             pairs = list(zip(moments, ended.codes, strict=True))
             for code, count in Counter(code for due_s, code in pairs if code and due_s >= warmup_s).items():
                 self.rejected[_title(code)] += count

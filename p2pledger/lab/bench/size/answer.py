@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from math import ceil, log2
 from typing import Final
 
-from p2pledger.lab.bench.size.safe_block import SafeBlock
+from p2pledger.lab.bench.safe_block import SafeBlock
 from p2pledger.lab.bench.stages import Breakdown
 from p2pledger.lab.bench.tune.settings import Point
 
@@ -74,8 +74,7 @@ class Answer:
     @property
     def max_block_bytes(self) -> int:
         """The largest block that may be recommended."""
-        safe = self.safe_block
-        return sys.maxsize if safe is None or safe.limited_by == "block_work" else safe.size_bytes
+        return sys.maxsize if self.safe_block is None else self.safe_block.max_block_bytes
 
 
 def round_rate(rate: float) -> int:

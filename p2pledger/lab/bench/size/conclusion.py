@@ -8,9 +8,9 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from p2pledger.lab.bench.capacity_vote import terms_to_vote
+from p2pledger.lab.bench.safe_block import SafeBlock
 from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate
 from p2pledger.lab.bench.size.goal import MIN_FAULT_TOLERANT, Goal
-from p2pledger.lab.bench.size.safe_block import SafeBlock
 from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 
 _REMEDIES: Final = {

@@ -9,11 +9,12 @@ from p2pledger.client.access.consortium import validator_names
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.application_workload import unit_of
 from p2pledger.lab.bench.predict.placement import placed
+from p2pledger.lab.bench.safe_block import batch_limits_for
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Row
 from p2pledger.lab.bench.tune.settings import Point
 from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
-from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
+from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
 
 MIN_FAULT_TOLERANT: Final = 4
@@ -86,12 +87,9 @@ class Goal:
 
     def parameters(self, point: Point) -> dict[str, int]:
         """Return the parameters of a point. One below the starting block size may need smaller batches too."""
-        values, usual = self.start | self.fixed | point._asdict(), Parameters()
-        if point.block_bytes < min(self.first_point.block_bytes, values.get("max_batch_bytes", usual.max_batch_bytes)):
-            largest = values.get("max_transaction_bytes", usual.max_transaction_bytes)
-            values["max_batch_bytes"] = point.block_bytes
-            values["max_transaction_bytes"] = min(largest, point.block_bytes - BATCH_OVERHEAD_BYTES)
-        return values
+        values = self.start | self.fixed | point._asdict()
+        is_smaller = point.block_bytes < self.first_point.block_bytes
+        return values | batch_limits_for(point.block_bytes, values) if is_smaller else values
 
     def plan(self, point: Point, rate: int, seconds: float, warmup_s: float) -> Plan:
         """Return a real run that measures for ``seconds``. Four validators stand in for a predicted network."""

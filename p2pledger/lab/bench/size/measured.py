@@ -17,18 +17,17 @@ from typing import Any, Final
 
 from p2pledger.client.access.consortium import validator_names
 from p2pledger.engine.network.topology import Topology
-from p2pledger.lab.application_calls import Workload
-from p2pledger.lab.bench.application_workload import calls_of
+from p2pledger.lab.bench.application_workload import PREFIX
 from p2pledger.lab.bench.capacity.settings import sized
 from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.finality import costs_of, why_not_sustained
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.lab.bench.outage import most_central
+from p2pledger.lab.bench.safe_block import safe_block_for
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import BLOCK_ESTIMATED, SUSTAINED_SHARE, Answer, Row, round_rate, round_size
 from p2pledger.lab.bench.size.budget import Budget
 from p2pledger.lab.bench.size.goal import Goal
-from p2pledger.lab.bench.size.safe_block import find_safe_block
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample
@@ -39,8 +38,6 @@ from p2pledger.primitives.errors import P2PLedgerError
 Runner = Callable[[str, Plan], dict[str, Any]]
 """Runs a plan for the named phase, and returns ``Run.values``."""
 
-_CALLS_FOR_ASSETS: Final = 200_000
-"""More calls than the search for a safe block can draw."""
 _PROBE_S: Final = 4.0
 _LATENCY_S: Final = 6.0
 _MIN_TRADES: Final = 50
@@ -112,9 +109,9 @@ class Measurement:
     def steps(self) -> Iterator[str]:
         """Yield the title of each step, and then take it."""
         goal, answer, rate = self._question, self._answer, self._question.rate
-        if workload := calls_of(goal.workload, goal.seed, _CALLS_FOR_ASSETS):
+        if goal.workload.startswith(PREFIX):
             yield "largest safe block"
-            self._limit_blocks(workload)
+            self._limit_blocks()
         yield "latency"
         self._measure_latency(min(rate, _FIRST_RATE))
         yield "settings"
@@ -158,12 +155,10 @@ class Measurement:
         if held and answer.useful_block_bytes and not goal.is_elastic:
             self._plot_block_limit(held.row.offered_per_s)
 
-    def _limit_blocks(self, workload: Workload) -> None:
+    def _limit_blocks(self) -> None:
         """Find the largest safe block. Unless the size is fixed, all later runs have blocks within it."""
         goal, answer = self._question, self._answer
-        parameters = self._plan(answer.point, 1).cluster_parameters()
-        block_work = 0 if goal.is_elastic else goal.parameters(answer.point).get("block_work", 0)
-        answer.safe_block = find_safe_block(workload, parameters, block_work)
+        answer.safe_block = safe_block_for(self._plan(answer.point, 1))
         if "block_bytes" not in goal.fixed and not goal.is_elastic:
             answer.point = answer.point._replace(block_bytes=min(answer.point.block_bytes, answer.max_block_bytes))
 

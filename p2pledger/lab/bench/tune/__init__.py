@@ -6,7 +6,7 @@ The guide is docs/operating/sizing.md#tuning.
 from __future__ import annotations
 
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -16,10 +16,11 @@ from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.report import write_report
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.runner import fresh_run
+from p2pledger.lab.bench.safe_block import batch_limits_for, safe_block_for
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.tune.samples import rows_of
 from p2pledger.lab.bench.tune.schedule import Schedule
-from p2pledger.lab.bench.tune.settings import RESERVE_S, Settings, baseline_of, check
+from p2pledger.lab.bench.tune.settings import RESERVE_S, Settings, baseline_of, check, defaults_of, plan_of, searched
 from p2pledger.lab.bench.tune.start import from_network
 from p2pledger.lab.bench.tune.verdict import summary_of
 
@@ -36,6 +37,7 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
     first run fails.
     """
     check(settings)
+    settings, about_safety = _with_safe_blocks(settings)
     schedule = Schedule(settings, time.monotonic)
     with TemporaryDirectory() as beside_the_nodes:
         machine = describe_machine(Path(beside_the_nodes))
@@ -67,10 +69,27 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
         progress.echo(f"measuring {baseline_of(settings)}: {schedule.defaults}")
     try:
         schedule.run(measure, measured)
-        results.finish(results.rows, summary_of(settings, schedule, machine))
+        summary = summary_of(settings, schedule, machine)
+        results.finish(results.rows, summary | {"findings": summary["findings"] + about_safety})
     finally:
         write_report(results)
     return results
+
+
+def _with_safe_blocks(settings: Settings) -> tuple[Settings, str]:
+    """Keep an application's blocks within the largest safe one, unless their size is given. Return a finding too."""
+    start = defaults_of(settings)
+    safe = safe_block_for(plan_of(settings, start, settings.rate, settings.seed))
+    if safe is None or safe.limited_by == "block_work":
+        return settings, ""
+    settings = replace(settings, max_block_bytes=min(safe.size_bytes, settings.max_block_bytes or safe.size_bytes))
+    finding = f"\nThe largest safe block of this workload has {safe.size_bytes:,} bytes"
+    if start.block_bytes <= safe.size_bytes:
+        return settings, f"{finding}."
+    if "block_bytes" not in searched(settings):
+        return settings, f"{finding}, so the given block_bytes is not safe."
+    smaller = {"block_bytes": safe.size_bytes} | batch_limits_for(safe.size_bytes, settings.start | settings.fixed)
+    return replace(settings, fixed=settings.fixed | smaller), f"{finding}. All runs have this limit; set it too."
 
 
 @dataclass(frozen=True, slots=True)

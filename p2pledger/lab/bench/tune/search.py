@@ -64,6 +64,8 @@ class Search:
             return False
         if name != "block_bytes":
             return bool(value < max(getattr(self.best, name), 2 * self._score(self.best)))
+        if 0 < self._settings.max_block_bytes < value:
+            return False
         sizes = [block["size_bytes"] for run in self._runs(self.best) for block in run.values.get("block_times", ())]
         largest = max(sizes, default=self.best.block_bytes)
         # Blocks hold whole batches, so one that is half full may have had no room for the next.

@@ -44,7 +44,8 @@ class Settings:
     ``network`` is the text of a network manifest, ``arrivals`` is poisson or fixed, ``fixed`` holds the parameters
     that every run has and the search leaves alone, and ``proposer`` is the member named in the printed proposal.
     ``start`` holds the parameters from which the search begins, in place of a local cluster's. ``from_network`` fills
-    it, with its ``origin`` in words and the ``directory`` for the proposal.
+    it, with its ``origin`` in words and the ``directory`` for the proposal. The search tries no block above
+    ``max_block_bytes``, unless that is 0.
     """
 
     rate: float
@@ -61,6 +62,7 @@ class Settings:
     start: dict[str, int] = field(default_factory=dict)
     origin: str = ""
     directory: str = ""
+    max_block_bytes: int = 0
 
 
 def check(settings: Settings) -> None:

@@ -9,17 +9,23 @@ calls counts as if other parties had used the rest of that budget.
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
 from p2pledger.lab.application_calls import Workload
+from p2pledger.lab.bench.application_workload import calls_of
+from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.workload_chain import BlockCost, WorkloadChain
 from p2pledger.primitives.applications.usage import Usage
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.errors import P2PLedgerError
 
 MIN_BYTES: Final = 4_096
 _MAX_BYTES: Final = 16 * 2**20
+_MAX_CALLS: Final = 200_000
+"""The calls of a plain workload that are searched for its assets."""
 _AIM: Final = 0.8
 """The share of half a view that the advice aims at. The rest is for noise, and for a state that grows."""
 _MIN_CHECKS: Final = 3
@@ -59,6 +65,28 @@ class SafeBlock:
     cpu_ms: float
     worst_ms: float
     methods: tuple[MethodCost, ...]
+
+    @property
+    def max_block_bytes(self) -> int:
+        """The largest ``block_bytes`` that may be recommended."""
+        return sys.maxsize if self.limited_by == "block_work" else self.size_bytes
+
+
+def safe_block_for(plan: Plan) -> SafeBlock | None:
+    """Return the largest safe block under a plan's parameters, or None unless its workload is an application's."""
+    if (workload := calls_of(plan.workload, plan.seed, _MAX_CALLS)) is None:
+        return None
+    block_work = 0 if plan.parameters.get("elastic") else plan.parameters.get("block_work", 0)
+    return find_safe_block(workload, plan.cluster_parameters(), block_work)
+
+
+def batch_limits_for(block_bytes: int, values: Mapping[str, int]) -> dict[str, int]:
+    """Return the changes to these parameters that such a block needs, if it is smaller than a batch."""
+    usual = Parameters()
+    if block_bytes >= values.get("max_batch_bytes", usual.max_batch_bytes):
+        return {}
+    largest = min(values.get("max_transaction_bytes", usual.max_transaction_bytes), block_bytes - BATCH_OVERHEAD_BYTES)
+    return {"max_batch_bytes": block_bytes, "max_transaction_bytes": largest}
 
 
 def find_safe_block(workload: Workload, parameters: Parameters, block_work: int = 0) -> SafeBlock:
