@@ -187,7 +187,7 @@ def _run_wake_ups(branch: core.Branch, block: BlockContext, run: _Run, left: int
     parameters, now = block.spec.parameters, block.time_ms.to_bytes(8)
     max_steps, cost, spent = WAKE_UP_STEPS_PER_MS * parameters.view_timeout_ms, 0, 0
     while not run.is_paused:
-        page = branch.scan(Table.DUE, limit=1)
+        page = branch.scan(Table.DUE, b"", None, 1)
         first_task = page[0][0] if page else b""
         if first_task and first_task[:8] <= now and spent < left:
             spent += _run_queue(branch, block, run, left - spent, in_bulk)
@@ -241,8 +241,9 @@ def awaited_register(before: Books, books: Books, block: BlockContext, item: Due
     """
     if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return b"" if must_wait(books) else None
-    if not (closed := sorted(books.assets_read(AssetFlag.CLOSED))):
+    if not (closed := books.assets_read(AssetFlag.CLOSED)):
         return None
+    closed.sort()
     if asset := converting_among(before, closed, item.reference if item.kind is DueKind.REORGANISE else b""):
         return asset
     if item.kind in _EARLIER_WORK or books.is_closing_cycle:
@@ -286,7 +287,8 @@ class _Run:
         self.faults: list[Fault] = []
 
     def _post(self, books: Books) -> None:
-        reserve_returned(books, self._block, books.report_entries)
+        if books.report_entries:
+            reserve_returned(books, self._block, books.report_entries)
         books.post(self._branch)
         self.told += books.report_entries
 

@@ -65,7 +65,7 @@ class GasBudget:
 
     def to_core_tuple(self, chain_id: int) -> tuple[int, int, int, int, int, int, bytes]:
         """Return this budget as the tuple that the core takes as the argument ``gas`` of ``Branch.execute_plain``."""
-        emitted = b"".join(starmap(_EMITTED_BYTES_RECORD.pack, self.event_bytes.items()))
+        emitted = b"".join(starmap(_EMITTED_BYTES_RECORD.pack, self.event_bytes.items())) if self.event_bytes else b""
         spent = self.spent, self.by_maker.get(self.maker, 0)
         return chain_id, self.limit, self.makers, *spent, min(self.work_limit, self.limit), emitted
 

@@ -12,7 +12,7 @@ destruction regardless of flags: these never take the bulk path.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import reduce
+from functools import lru_cache, reduce
 from operator import or_
 from typing import Final
 
@@ -120,11 +120,8 @@ def _move(books: Books, block: BlockContext, movement: Movement, known: tuple[Gu
         owner = books.account(source)
         account_flags |= 0 if owner is None else owner.flags
     asset_flags = row.flags | presumed_flags(books) if movement.operation in PLAIN else row.flags
-    guards = [
-        guard
-        for guard in (known if asset_flags or account_flags else ())
-        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, block)
-    ]
+    flagged = _flagged(known, asset_flags, account_flags) if asset_flags or account_flags else ()
+    guards = [guard for guard in flagged if _exists(guard, block)] if flagged else []
 
     # Impossible movements are refused before forbidden ones.
     if source is not None:
@@ -163,11 +160,17 @@ def _move(books: Books, block: BlockContext, movement: Movement, known: tuple[Gu
             move(books, block, consequence)
 
 
+@lru_cache(maxsize=1_024)
+def _flagged(known: tuple[Guard, ...], asset_flags: int, account_flags: int) -> tuple[Guard, ...]:
+    """Return the guards that have one of these flags."""
+    return tuple([guard for guard in known if guard.asset_flags & asset_flags or guard.account_flags & account_flags])
+
+
 def validate_with_guards(books: Books, block: BlockContext, movement: Movement, account: bytes) -> None:
     """Have the guards validate one account's side of a voluntary movement, without making it."""
     asset_flags, account_flags = require_asset(books, movement.asset).flags, require_account(books, account).flags
-    for guard in GUARDS if asset_flags or account_flags else ():
-        if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, block):
+    for guard in _flagged(GUARDS, asset_flags, account_flags):
+        if _exists(guard, block):
             (guard.leaving if account == movement.source else guard.entering)(books, block, movement)
 
 

@@ -124,7 +124,7 @@ def test_a_holding_never_exceeds_64_bits(world: World) -> None:
 # Movements.
 
 
-@dataclass
+@dataclass(eq=False)
 class Watchman:
     """A guard that writes down what it hears, and refuses when it is told to."""
 

@@ -10,7 +10,7 @@ Rows are values, and stay as they are in the journal: however often an operation
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from heapq import merge
 from operator import itemgetter
 from types import MappingProxyType
@@ -427,16 +427,15 @@ class Books:
 
         Do not use the books afterwards.
         """
-        if self._journal:
-            self.encode_rows()
-        for table, journal in cast("dict[Table, dict[bytes, bytes | None]]", self._journal).items():
+        self.encode_rows()
+        for table, journal in self._journal.items():
             if table in _REPORTED_TABLES:
-                self.report_entries += [RowWritten(table, key) for key in journal]
+                self.report_entries += map(partial(RowWritten, table), journal)
             for key, row in journal.items():
                 if row is None:
                     branch.delete(table, key)
                 else:
-                    branch.put(table, key, row)
+                    branch.put(table, key, row)  # type: ignore[arg-type]
         self._journal.clear()
         self._row_cache.clear()
 

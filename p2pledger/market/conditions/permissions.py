@@ -194,8 +194,8 @@ def require(
 
     The refusal names the rule that forbids it. ``register`` defaults to that of the asset.
     """
-    if operation in OPERATIONS and article_of(operation).open_to_all and books.is_empty(Table.PERMISSIONS):
-        return article_of(operation).name  # The usual case: there are no permissions to evaluate.
+    if operation in OPERATIONS and (article := article_of(operation)).open_to_all and books.is_empty(Table.PERMISSIONS):
+        return article.name  # The usual case: there are no permissions to evaluate.
     decision = explain(
         books, block, actor, operation, asset=asset, register=register, amount=amount, with_weighed=False
     )

@@ -67,7 +67,7 @@ def take_wake_up(branch: core.Branch, time_ms: int, below: bytes) -> DueItem | N
 
     The caller has checked that the queue does not stand still.
     """
-    if not (page := branch.scan(QueuedWakeUp.table, _PREFIX, limit=1)):
+    if not (page := branch.scan(QueuedWakeUp.table, _PREFIX, None, 1)):
         return None
     task = page[0][0][_TASK]
     if (due_ms := int.from_bytes(task[:8])) > time_ms or (below and below < task):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.reorganisations import (
     converting_assets,
@@ -24,6 +26,8 @@ from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.market.orders import Appeal, Order
 from p2pledger.primitives.schema.schemas import Operation
 
+_ALWAYS_ALLOWED: Final = Appeal, FreezeNotes, ReleaseNotes, StampDraft
+
 
 def require_registers_open(
     books: Books, block: BlockContext, operation: Operation, *, is_protective: bool = False
@@ -36,7 +40,7 @@ def require_registers_open(
     elif isinstance(operation, Order):
         for asset in books.assets_read(AssetFlag.CLOSED) if operation.target else ():
             require_no_paged_seizure(books, block, asset)
-    elif not isinstance(operation, Appeal | FreezeNotes | ReleaseNotes | StampDraft):
+    elif not isinstance(operation, _ALWAYS_ALLOWED):
         for asset in books.assets_read(AssetFlag.CLOSED):
             if asset in converting_assets(books) or not _is_open_while_waiting(
                 books, block, operation, asset, is_protective

@@ -48,6 +48,8 @@ class Cause(Enum):
     DEPARTURE = "departure"
     REDEMPTION = "redemption"
 
+    __hash__ = object.__hash__  # That of ``Enum`` is a Python function, and every movement needs it.
+
 
 class Purpose(NamedTuple):
     """The business record on whose behalf units move, for account statements (``market/history/causes.py``).
@@ -154,6 +156,8 @@ class Guard(Protocol):
     ``moved`` is called after the movement, and must not refuse. It updates counters and yields follow-up movements,
     each of which is made before it continues.
     """
+
+    def __hash__(self) -> int: ...
 
     @property
     def asset_flags(self) -> int: ...
