@@ -5,8 +5,8 @@
     client    checks, encodes and signs the call, in a sandbox
     node      executes it in a block of 200, with its signature and the state root
 
-Both run in alternating rounds, and the medians count. The last line is JSON. The exit code is 1 if the typed call costs
-more than 1.2 times the untyped one.
+Both run in alternating rounds, and the median of the rounds' ratios counts. The last line is JSON. The exit code is 1
+if the typed call costs more than 1.2 times the untyped one.
 """
 
 from __future__ import annotations
@@ -63,10 +63,8 @@ def main() -> int:
     figures, has_missed = {}, False
     for side in "client", "node":
         typed_us, untyped_us = (median(run[index][side] for run in runs) for index in (0, 1))
-        figures[side], ratio = (
-            {"typed_us": round(typed_us, 1), "untyped_us": round(untyped_us, 1)},
-            typed_us / untyped_us,
-        )
+        figures[side] = {"typed_us": round(typed_us, 1), "untyped_us": round(untyped_us, 1)}
+        ratio = median(ours[side] / theirs[side] for ours, theirs in runs)
         has_missed |= ratio > MAX_RATIO
         verdict = f"ratio {ratio:.2f}, target at most {MAX_RATIO}{', MISSED' * (ratio > MAX_RATIO)}"
         print(f"{side:<7} typed {typed_us:.1f} µs, untyped {untyped_us:.1f} µs; {verdict}")

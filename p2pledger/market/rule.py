@@ -103,6 +103,8 @@ class BlockContext:
     """The state before the block, while a block is executed."""
     prices: dict[Hashable, Any] = field(default_factory=dict, compare=False, repr=False)
     """The prices that this block's scheduled tasks have fixed, and that its later tasks may use again."""
+    application_codes: dict[bytes, Any] = field(default_factory=dict, compare=False, repr=False)
+    """The application's code that this block has found, by the encoded row that names it."""
     application_faults: list[Fault] = field(default_factory=list, compare=False, repr=False)
     """The exceptions that the application's methods have raised, for the node's log."""
     application_writes: list[int] = field(default_factory=list, compare=False, repr=False)

@@ -47,6 +47,8 @@ class Dialect(Enum):
     BASIC = "those of rules version 9"
     NAMED_ACCOUNTS = "all scalars, with texts in place of accounts"
 
+    __hash__ = object.__hash__  # That of ``Enum`` is a Python function, and every argument needs it.
+
 
 _NAMES: Final[Mapping[Dialect, Mapping[str, ValueType]]] = {
     Dialect.FULL: (_full := {each.text: each for each in (ANY, *SCALARS.values())}),

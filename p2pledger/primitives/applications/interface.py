@@ -19,7 +19,7 @@ from p2pledger.primitives.applications.calls import (
 )
 from p2pledger.primitives.applications.isolation import run_isolated
 from p2pledger.primitives.applications.metering.meter import Meter
-from p2pledger.primitives.applications.value_types import ANY, Record, TypeMismatch, ValueType
+from p2pledger.primitives.applications.value_types import ANY, Record, TypeMismatch, ValueType, is_scalar
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.applications import MethodLine, MethodParameter
@@ -163,6 +163,7 @@ class Method:
     is_basic: bool
     records: Mapping[type, Record | str]
     has_basic_parameters: bool
+    has_scalar_parameters: bool
     result: ValueType
 
     @property
@@ -175,7 +176,7 @@ def run_method(
     method: Method, instance: Application, context: object, arguments: Mapping[str, Any], meter: Meter | None = None
 ) -> Any:
     """Call a method. All user code runs below this frame, by which a node recognises a slow call."""
-    return run_isolated(lambda: method.function(instance, context, **arguments), method.arithmetic, meter)
+    return run_isolated(method.function, (instance, context), arguments, method.arithmetic, meter)
 
 
 def methods_of(
@@ -196,7 +197,10 @@ def methods_of(
             result = _result_of(kind, name, member) if has_result else ANY
             has_basic_parameters = all(is_basic(annotations_of(member)[each]) for each in types)
             function = _add_conversions(member, types, result)
-            methods[name] = Method(line, function, arithmetic, not is_metered, records, has_basic_parameters, result)
+            has_scalar_parameters = all(map(is_scalar, types.values()))
+            methods[name] = Method(
+                line, function, arithmetic, not is_metered, records, has_basic_parameters, has_scalar_parameters, result
+            )
     if not any(each.line.kind == "transaction" for each in methods.values()):
         raise InvalidInput(f"{kind.__name__} has no @transaction", code="bad_application")
     return methods

@@ -24,18 +24,22 @@ import contextvars
 import decimal
 import functools
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import FrameType, ModuleType
 from typing import Any, Final, ParamSpec, TypeVar
 
 from p2pledger.primitives.applications.effects import FILES, StandIn, hide_effects
 from p2pledger.primitives.applications.metering.guards import GUARDS
-from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter
+from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter, active_meter
 from p2pledger.primitives.applications.metering.rewriting import add_guards
+from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.printing import print_safely
+from p2pledger.primitives.errors import InvalidInput
 
 STACK_LEVELS: Final = 400
 """The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
+_START_LEVELS: Final = STACK_LEVELS - 1
+"""The levels at which a run starts. Results under rules version 9 depend on the exact number that a method finds."""
 LEDGER_LEVELS: Final = 80
 """The levels that must be left for a call of the context or the store."""
 MAX_CALL_DEPTH: Final = 50
@@ -50,6 +54,12 @@ _NO_PROFILE: Final[Any] = getattr
 
 It belongs to one thread. The trace function stays free for debuggers and coverage tools.
 """
+_require_ledger_levels: Final = functools.partial(isinstance, None, _LEDGER_PROBE)
+"""Each nested tuple takes a level in Python 3.11. This is faster than reading the depth."""
+_current_profile: Final = functools.partial(sys.getprofile)
+_allow_specialising: Final = functools.partial(sys.setprofile, None)
+_forbid_specialising: Final = functools.partial(sys.setprofile, _NO_PROFILE)
+"""These four are partials because Python reports each direct call of a builtin to the profile function, twice."""
 _DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
 _VERSION_MARK: Final = "__p2pledger_version__"
@@ -102,62 +112,68 @@ def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
 
     The ledger's own need depends on its core and its caches. With this reserve it never matters, so the ledger's code
     can also use specialised instructions, which are faster.
+
+    The ledger's prices assume arguments within its limits. So a method pays for reading those that are refused.
     """
 
     @functools.wraps(function)
     def enter(*arguments: _P.args, **options: _P.kwargs) -> _T:
         if _COUNTS_C_CALLS:
-            isinstance(None, _LEDGER_PROBE)  # Each nested tuple takes a level. It is faster than reading the depth.
+            _require_ledger_levels()
         elif _levels_left() < LEDGER_LEVELS:
             raise RecursionError("maximum recursion depth exceeded")
-        if sys.getprofile() is not _NO_PROFILE:
-            return function(*arguments, **options)
-        sys.setprofile(None)
+        if has_profile := _current_profile() is _NO_PROFILE:
+            _allow_specialising()
         try:
             return function(*arguments, **options)
+        except (InvalidInput, TypeError, ValueError):
+            if meter := active_meter():
+                meter.spend(reading_steps((arguments, options), meter.left))
+            raise
         finally:
-            sys.setprofile(_NO_PROFILE)
+            if has_profile:
+                _forbid_specialising()
 
     return enter
 
 
-def run_isolated(function: Callable[[], _T], arithmetic: decimal.Context, meter: Meter | None) -> _T:
+def run_isolated(
+    function: Callable[..., _T],
+    arguments: tuple[object, ...],
+    options: Mapping[str, object],
+    arithmetic: decimal.Context,
+    meter: Meter | None,
+) -> _T:
     """Call a function as the table above describes. Raises MemoryError even if the function has handled it.
 
     The guards of metered code charge ``meter``.
     """
     run = _Run()
-    if meter is not None:
-        function = functools.partial(_call_and_clean_up, function, meter)
 
     def start() -> _T:
         _run.set(run)
         ACTIVE_METER.set(meter)
         decimal.setcontext(arithmetic.copy())
-        if not _COUNTS_C_CALLS or sys.getprofile() is not None:  # A profiler also turns specialisation off.
-            return function()
-        sys.setprofile(_NO_PROFILE)
+        if needs_profile := _COUNTS_C_CALLS and _current_profile() is None:  # A profiler also turns specialisation off.
+            _forbid_specialising()
         try:
-            return function()
+            return function(*arguments, **options)
         finally:
-            # Python removes a profile function that finds the stack full. What has run since then does not count.
-            if sys.getprofile() is None:
-                raise RecursionError("maximum recursion depth exceeded")
-            sys.setprofile(None)
+            try:
+                if meter is not None and meter.generators:
+                    meter.close_generators()
+            finally:
+                if needs_profile:
+                    # Python removes a profile function that finds the stack full. What has run since does not count.
+                    if _current_profile() is None:
+                        raise RecursionError("maximum recursion depth exceeded")
+                    _allow_specialising()
 
     try:
-        return contextvars.Context().run(call_with_stack, STACK_LEVELS, start)
+        return contextvars.Context().run(call_with_stack, _START_LEVELS, start)
     finally:
         if run.lacks_memory:
             raise MemoryError
-
-
-def _call_and_clean_up(function: Callable[[], _T], meter: Meter) -> _T:
-    try:
-        return function()
-    finally:
-        if meter.generators:
-            meter.close_generators()
 
 
 def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnImporter, *, is_metered: bool) -> None:
@@ -189,8 +205,13 @@ def _call_of(name: str) -> ast.Call:
 
 
 def _check_call_depth() -> None:
-    caller, depth = sys._getframe(1), 0
-    frame: FrameType | None = caller
+    try:
+        if sys._getframe(MAX_CALL_DEPTH + 1).f_code is _descend.__code__:
+            return  # The usual case: the run has too few frames to need counting.
+    except ValueError:  # So has the whole stack.
+        return
+    frame: FrameType | None = sys._getframe(1)
+    depth = 0
     while frame is not None and frame.f_code is not _descend.__code__:
         depth += _VERSION_MARK in frame.f_globals and frame.f_code.co_name not in _INLINED
         frame = frame.f_back

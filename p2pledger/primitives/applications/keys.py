@@ -47,20 +47,21 @@ KeyPart: TypeAlias = str | bytes | int | Decimal | date | UUID | Enum
 Key: TypeAlias = KeyPart | tuple[KeyPart, ...]
 
 
-def encode_key(key: Key, *, is_basic: bool = False) -> bytes:
+def encode_key(key: Key, is_basic: bool = False) -> bytes:
     """Return the bytes of a key or a prefix, without padding. Raises TypeError or ValueError."""
     data = b""
     part: Any
     for part in key if type(key) is tuple or (not is_basic and isinstance(key, tuple)) else (key,):
         kind = type(part)
-        if kind is str:
-            data += b"\2" + part.encode().replace(b"\1", b"\1\2").replace(b"\0", b"\1\1") + b"\0"
+        if kind is str and part.isprintable():  # It has nothing to escape.
+            data += f"\2{part}\0".encode()
         elif kind is Account:
             data += b"\4" + part
         elif kind is int and MIN_INTEGER <= part <= MAX_INTEGER:
             data += b"\3" + (part - MIN_INTEGER).to_bytes(8)
-        elif kind is bytes:
-            data += b"\1" + part.replace(b"\1", b"\1\2").replace(b"\0", b"\1\1") + b"\0"
+        elif kind is str or kind is bytes:
+            tag, plain = (b"\2", part.encode()) if kind is str else (b"\1", part)
+            data += tag + plain.replace(b"\1", b"\1\2").replace(b"\0", b"\1\1") + b"\0"
         elif not is_basic:
             data += _encode_part(base_scalar(part))
         elif kind is int:

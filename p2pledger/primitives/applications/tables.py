@@ -40,7 +40,7 @@ class Table(Generic[_KeyT, _RowT]):
     The classes in a row must be frozen. A key or a row that does not fit raises ValueError, also when it is read.
     """
 
-    __slots__ = ("_exact_key", "_key_parts", "_only_part", "_row", "name")
+    __slots__ = ("_exact_key", "_exact_parts", "_key_parts", "_only_part", "_row", "name")
 
     name: str
     """The first part of its keys in the store."""
@@ -48,6 +48,7 @@ class Table(Generic[_KeyT, _RowT]):
     _only_part: ValueType | None
     _exact_key: type | None
     """The class of the keys that need no conversion. Testing for it saves a call."""
+    _exact_parts: tuple[type | None, ...]
     _row: ValueType
 
     def __init__(self, name: str) -> None:
@@ -62,18 +63,20 @@ class Table(Generic[_KeyT, _RowT]):
         """Return the key in the store, as ``LightClient.application_value`` takes it."""
         if self._only_part is not None:
             return (self.name, key) if type(key) is self._exact_key else self._prefix((key,))  # type: ignore[return-value]
+        if isinstance(key, tuple) and (*map(type, key),) == self._exact_parts:
+            return (self.name, *key)
         if not isinstance(key, tuple) or len(key) != len(self._key_parts):
             raise ValueError(f"a key of the table {self.name} must be a tuple of {len(self._key_parts)} parts")
         return self._prefix(key)
 
     def _prefix(self, parts: tuple[Any, ...]) -> tuple[KeyPart, ...]:
-        plain: list[Any] = [self.name]
+        plain: tuple[Any, ...] = (self.name,)
         for wanted, part in zip(self._key_parts, parts, strict=False):
             try:
                 plain += (part if type(part) is wanted.exact else wanted.to_plain(part),)
             except TypeMismatch as mismatch:
                 raise mismatch.within(f"part {len(plain)} of a key of the table {self.name}", wanted) from None
-        return tuple(plain)
+        return plain
 
     def decode(self, value: object) -> _RowT:
         """Return the row for a plain value of the store, such as a proved one."""
@@ -103,7 +106,7 @@ class Table(Generic[_KeyT, _RowT]):
             value = self._row.to_plain(row)
         except TypeMismatch as mismatch:
             raise mismatch.within(self.name, self._row) from None
-        ctx.store[self.key(key)] = value
+        ctx.store._assign((self.name, key) if type(key) is self._exact_key else self.key(key), value)
 
     def delete(self, ctx: Context, key: _KeyT) -> None:
         """Delete a row. It need not exist."""
@@ -144,6 +147,7 @@ class _TableOfTypes(GenericAlias):
         table: Table[Any, Any] = object.__new__(Table)
         table.name, table._row, table._exact_key = name, row, key.exact
         table._key_parts, table._only_part = (tuple(key.parts), None) if isinstance(key, TupleType) else ((key,), key)
+        table._exact_parts = tuple([each.exact for each in table._key_parts])
         if not all(map(is_scalar, table._key_parts)):
             raise TypeError(f"the key of the table {name} must be a scalar, or a tuple of scalars")
         if isinstance(row, Nullable):

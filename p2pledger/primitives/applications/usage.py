@@ -11,9 +11,8 @@ OTHER_METHODS: Final = "(other)"
 """Stands for all methods beyond the first ``MAX_METHODS``. No method can have this name."""
 
 
-def read_clock_ns() -> int:
-    """Return a steady time. A thread's processor time would cost two system calls for each run."""
-    return perf_counter_ns()
+read_clock_ns: Final = perf_counter_ns
+"""Returns a steady time. A thread's processor time would cost two system calls for each run."""
 
 
 class Usage:
@@ -33,7 +32,8 @@ class Usage:
         self.elapsed_ns = Counter[str]()
 
     def add_run(self, method: str, outcome: str, steps: int, elapsed_ns: int) -> None:
-        method = self._label(method)
+        if method not in self.steps:
+            method = self._label(method)
         self.runs[method, outcome] += 1
         self.steps[method] += steps
         self.elapsed_ns[method] += elapsed_ns

@@ -164,7 +164,9 @@ class Choice(ValueType):
         self.is_plain = all(type(each) is kind for (kind, _), each in self._members.items())
 
     def to_plain(self, value: Any, convert: Convert = None) -> Any:
-        plain = value if type(value) is str else base_scalar(value)
+        if type(value) is str and (str, value) in self._members:
+            return value
+        plain = base_scalar(value)
         if type(plain) not in (str, int, bool) or (type(plain), plain) not in self._members:
             raise TypeMismatch
         return plain

@@ -74,9 +74,16 @@ def _to_packable(value: Any, depth: int, convert: Callable[[Any, int, Any], obje
         for name in value:
             if type(name) is not str:
                 return convert(value, depth, meter)
-        return {name: _to_packable(value[name], depth - 1, convert, meter) for name in sorted(value)}
+        items = {}
+        for name in sorted(value):
+            each = value[name]
+            items[name] = each if type(each) is str else _to_packable(each, depth - 1, convert, meter)
+        return items
     if depth and (kind is list or kind is tuple or kind is ReadOnlyList):
-        return [_to_packable(each, depth - 1, convert, meter) for each in value]
+        packable = []  # A comprehension would turn the parameters into cells, at a cost for every scalar.
+        for each in value:
+            packable.append(_to_packable(each, depth - 1, convert, meter))
+        return packable
     return convert(value, depth, meter)
 
 

@@ -37,7 +37,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.annotations import Dialect
 from p2pledger.primitives.applications.calls import Call
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Method, Reject
-from p2pledger.primitives.applications.isolation import ledger_entry
+from p2pledger.primitives.applications.isolation import ledger_entry, run_isolated
 from p2pledger.primitives.applications.keys import Key, KeyPart, decode_key, encode_key
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.applications.metering.sizes import reading_steps
@@ -72,13 +72,9 @@ def _note(meter: Meter, error: Exception) -> None:
         meter.local_error = error
 
 
-def _steps_of_row(size_bytes: int) -> int:
-    return ROW_STEPS * (1 + size_bytes // 1_024)
-
-
-def _steps_of_entry(key: bytes, value: bytes) -> int:
-    """Return the steps for writing or scanning a value. A long key has further rows."""
-    steps = _steps_of_row(len(value))
+def _steps_of(value: bytes, key: bytes = b"") -> int:
+    """Return the steps of a row. Writing or scanning one also pays for the further rows of a long key."""
+    steps = ROW_STEPS * (1 + len(value) // 1_024)
     return steps if len(key) <= HEAD_BYTES else steps + 2 * ROW_STEPS * count_child_rows(key)
 
 
@@ -116,11 +112,13 @@ class Store:
     def __contains__(self, key: Key) -> bool:
         return bool(self._read(key))
 
-    @ledger_entry
-    def __setitem__(self, key: Key, value: Any) -> None:
+    def _assign(self, key: Key, value: Any) -> None:
+        """Write a value. ``Table.put`` calls it too, and has entered the ledger already."""
         if value is None:
             raise ValueError("None cannot be stored; delete the key instead")
         self._write(key, encode_within(value, MAX_VALUE_BYTES, "a value", None if self._is_basic else self._meter))
+
+    __setitem__ = ledger_entry(_assign)
 
     @ledger_entry
     def __delitem__(self, key: Key) -> None:
@@ -148,7 +146,7 @@ class Store:
     ) -> Iterator[tuple[tuple[Any, ...], Any]]:
         if limit is not None and (type(limit) is not int or limit < 0):
             raise ValueError("limit must be None, or an integer from 0")
-        start = None if after is None else self._encode_key(after)
+        start = None if after is None else encode_key(after, self._is_basic) or _refuse_empty_key()
         encoded_prefix = encode_key(prefix, is_basic=self._is_basic)
         if reverse:
             return self._scan(scan_store_descending(self._books, encoded_prefix, start, self._pay_for_search), limit)
@@ -174,25 +172,25 @@ class Store:
                 raise
             if not data:
                 return None
-            self._meter.spend(_steps_of_entry(key, data))
+            self._meter.spend(_steps_of(data, key))
             if self._long_keys.get(key, -1) < long_keys:
                 return decode_key(key), decode_stored(data)
 
     def _read(self, key: Key) -> bytes:
-        encoded = self._encode_key(key)
+        encoded = encode_key(key, self._is_basic) or _refuse_empty_key()
         try:
             data = read_value(self._books, encoded)
         except Exception as error:
             _note(self._meter, error)
             raise
-        self._meter.spend(_steps_of_row(len(data)))
+        self._meter.spend(_steps_of(data))
         return data
 
     def _write(self, key: Key, data: bytes) -> None:
         if not self._may_write:
             raise TypeError("a query or an invariant cannot change the store")
-        encoded = self._encode_key(key)
-        self._meter.spend(_steps_of_entry(encoded, data))
+        encoded = encode_key(key, self._is_basic) or _refuse_empty_key()
+        self._meter.spend(_steps_of(data, encoded))
         self._writes.append(len(data))
         try:
             if data and len(encoded) >= HEAD_BYTES and not self._is_basic and not read_value(self._books, encoded):
@@ -202,10 +200,9 @@ class Store:
             _note(self._meter, error)
             raise
 
-    def _encode_key(self, key: Key) -> bytes:
-        if not (data := encode_key(key, is_basic=self._is_basic)):
-            raise ValueError("a key needs at least one part")
-        return data
+
+def _refuse_empty_key() -> NoReturn:
+    raise ValueError("a key needs at least one part")
 
 
 class _ForwardStore(Store):
@@ -222,17 +219,27 @@ class _ForwardStore(Store):
 
 def encode_within(value: object, limit_bytes: int, what: str, meter: Meter | None) -> bytes:
     """Encode a value, or raise ValueError if it is too large. A version that is not metered gives no ``meter``."""
-    if meter is not None and not _is_flat(value):  # The price of a row covers a few plain items.
+    # The price of a row covers a few plain items.
+    if meter is not None and type(value) not in _PLAIN_TYPES and not _is_flat_dict(value):
         meter.spend(reading_steps(value, meter.left))
     if len(data := encode_basic_value(value) if meter is None else encode_value(value, meter)) > limit_bytes:
         raise ValueError(f"{what} has {len(data):,} bytes, and the limit is {limit_bytes:,}")
     return data
 
 
-def _is_flat(value: Any) -> bool:
-    if type(value) is dict:
-        return len(value) <= _MAX_FLAT_ITEMS and _PLAIN_TYPES.issuperset(map(type, value.values()))
-    return type(value) in _PLAIN_TYPES
+_encode_in_run: Final = ledger_entry(encode_within)
+
+
+def encode_result(value: object, limit_bytes: int, method: Method, meter: Meter | None) -> bytes:
+    """Encode a method's value. Reading a record or a subclass may run its code, which must be metered too."""
+    arguments = value, limit_bytes, "the result", meter
+    if meter is None or type(value) in _PLAIN_TYPES or _is_flat_dict(value):
+        return encode_within(*arguments)
+    return run_isolated(_encode_in_run, arguments, {}, method.arithmetic, meter)
+
+
+def _is_flat_dict(value: Any) -> bool:
+    return type(value) is dict and len(value) <= _MAX_FLAT_ITEMS and _PLAIN_TYPES.issuperset(map(type, value.values()))
 
 
 class Context:
@@ -414,7 +421,7 @@ class Context:
         dialect, meter = (Dialect.BASIC, None) if found.is_basic else (Dialect.FULL, self._meter)
         checked = check_arguments(found.line.parameters, arguments, dialect=dialect)
         data = encode_within(checked, MAX_VALUE_BYTES, "a wake-up", meter)
-        self._meter.spend(_steps_of_row(len(data)))
+        self._meter.spend(_steps_of(data))
         self._block.application_writes.append(len(data))
         try:
             return cast("int", add_wake_up(self._books, self._block, time_ms, found.line.name, data) or None)
@@ -436,7 +443,7 @@ class Context:
         except Exception as error:
             _note(self._meter, error)
             raise
-        self._meter.spend(_steps_of_row(0 if row is None else len(row.arguments)))
+        self._meter.spend(_steps_of(b"" if row is None else row.arguments))
         return row is not None
 
     def _require_writing(self, action: str) -> None:
@@ -472,16 +479,18 @@ def create_context(
     context._meter = store._meter = meter
     context._may_write = store._may_write = may_write
     context._block, context._methods, context._method, context._sender = block, methods, method, sender
-    context._payments = payments or {}
-    context._unaccepted = dict(context._payments)
+    context._payments, context._unaccepted = payments or {}, {**payments} if payments else {}
     store._writes, store._is_basic, store._long_keys = block.application_writes, method.is_basic, {}
     context.store = store
     return context
 
 
-def unaccepted_payments(context: Context) -> list[tuple[bytes, int]]:
-    """Return the assets and units that came with a call, and that its method has not accepted."""
-    return [(asset, units) for asset, units in context._unaccepted.items() if units]
+def unaccepted_payment(context: Context) -> tuple[bytes, int] | None:
+    """Return the first asset that came with a call and that its method has not accepted in full, and the units left."""
+    for asset, units in context._unaccepted.items():
+        if units:
+            return asset, units
+    return None
 
 
 def move_payment(

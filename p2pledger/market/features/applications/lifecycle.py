@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.books import Books, Savepoint
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
@@ -66,11 +66,13 @@ def wake(books: Books, block: BlockContext, reference: bytes) -> int:
     row = books.row(ScheduledCall, ScheduledCall.key(reference))
     assert row is not None, "a wake-up of the application has no row"
     forget_wake_up(books, reference)
-    code, meter, mark = code_in_force(books, block), Meter(CALL_STEPS), books.savepoint()
+    code, meter = code_in_force(books, block), Meter(CALL_STEPS)
     try:
-        run(books, block, code, *bind_call(code, "scheduled", row.method, row.arguments), meter)
+        method, arguments = bind_call(code, "scheduled", row.method, row.arguments)
+        run(books, block, code, method, arguments, meter)
     except Refused as refusal:
-        books.roll_back_in_place(mark)
+        books.roll_back_in_place(Savepoint())  # A task has its own books, and few wake-ups fail.
+        forget_wake_up(books, reference)
         fields: dict[str, object] = {"method": row.method, "reason": reason_of(refusal)}
         if number := number_of(reference):
             fields["wake_up"] = number

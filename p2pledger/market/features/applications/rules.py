@@ -29,6 +29,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _RESULT_LIFETIME_MS: Final = 300_000
 _MAX_FORGOTTEN_BLOCKS: Final = 64
+_ROUTES: Final = ExecuteApproved, ExecuteDraft
 _SHARED_STEPS: Final = "the calls of a transaction share one call's steps"
 
 
@@ -96,7 +97,9 @@ def _admit_calls(
     """Admit all calls of a transaction to the block at once. One by one, its own steps could defer it for ever."""
     if not block.steps.admit(party):
         raise Refused(Reason.BLOCK_FULL)
-    calls = [each for each in signed.transaction.operations if type(each) is CallApplication]
+    if len(operations := signed.transaction.operations) == 1 and operations[0] is first:
+        return
+    calls = [each for each in operations if type(each) is CallApplication]
     others = [each.by for each in calls[1:]]
     if not calls or calls[0] is not first or (others and not block.has(Gate.COMPOSED_CALLS)):
         raise Refused(Reason.BAD_CALL, "a transaction has at most one call")
@@ -111,7 +114,7 @@ def _keep_result(books: Books, block: BlockContext, signed: SignedTransaction, v
     if not value and not (is_composed and len(operations) > 1):
         return
     name = block.height.to_bytes(8), signed.id, len(books.call_steps).to_bytes(1)
-    is_routed = isinstance(operations[0], ExecuteApproved | ExecuteDraft) or isinstance(operations[-1], StampDraft)
+    is_routed = isinstance(operations[0], _ROUTES) or isinstance(operations[-1], StampDraft)
     if signed.transaction.once or (is_composed and is_routed):
         books.put(KeyedResultRow, KeyedResultRow.key(*name), KeyedResultRow(block.time_ms, value))
     else:

@@ -18,8 +18,8 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM, Fault
-from p2pledger.market.conditions.applications import is_migrating, require_application
-from p2pledger.market.features.applications.context import create_context, encode_within, unaccepted_payments
+from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow, is_migrating, require_application
+from p2pledger.market.features.applications.context import create_context, encode_result, unaccepted_payment
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.annotations import Dialect
 from p2pledger.primitives.applications.code import ApplicationCode, find_code
@@ -36,6 +36,7 @@ from p2pledger.primitives.reasons import Reason
 CALL_STEPS: Final = 200_000
 QUERY_STEPS: Final = 2_000_000
 HOOK_STEPS: Final = 200_000_000
+_DIALECTS: Final = {True: Dialect.BASIC, False: Dialect.FULL}
 _MAX_FRAMES: Final = 20
 _MAX_MESSAGE: Final = 1_000
 
@@ -53,10 +54,17 @@ def code_in_force(books: Books, block: BlockContext, *, runs_method: bool = True
 
     With ``runs_method`` it also refuses with ``application_migrating``.
     """
-    row = require_application(books)
-    if row.next_name and runs_method and is_migrating(books):
-        raise Refused(Reason.APPLICATION_MIGRATING)
-    return find_code(block.spec.network_id, row.digest, row.name, is_metered=row.is_metered)
+    # Only a block that is executed runs many methods. The context of a trial may be sent to another process.
+    stored = None if block.parent is None else books.read(ApplicationRow.table, APPLICATION_KEY)
+    code: ApplicationCode | None = block.application_codes.get(stored) if stored else None
+    if code is None:
+        row = require_application(books)
+        if row.next_name and runs_method and is_migrating(books):
+            raise Refused(Reason.APPLICATION_MIGRATING)
+        code = find_code(block.spec.network_id, row.digest, row.name, is_metered=row.is_metered)
+        if stored and not row.next_name:  # A migration may begin while the row stays the same.
+            block.application_codes[stored] = code
+    return code
 
 
 def require_types_of_rules(code: ApplicationCode) -> None:
@@ -72,10 +80,9 @@ def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> 
         raise Refused(Reason.BAD_CALL, f"there is no {kind} {name}")
     try:
         given = decode_value(arguments, is_basic=method.is_basic) if arguments else {}
-        if not method.has_basic_parameters:
+        if not (method.has_basic_parameters or method.has_scalar_parameters):
             return method, check_arguments_within(CALL_STEPS, method.line.parameters, given)
-        dialect = Dialect.BASIC if method.is_basic else Dialect.FULL
-        return method, check_arguments(method.line.parameters, given, dialect=dialect)
+        return method, check_arguments(method.line.parameters, given, None, _DIALECTS[method.is_basic])
     except ValueError as error:
         problem = str(error) if isinstance(error, BadArguments) else "the arguments are malformed"
     raise Refused(Reason.BAD_CALL, problem)
@@ -106,7 +113,7 @@ def run(
     try:
         value = run_method(method, code.instance, context, arguments, meter if is_metered else None)
         if value is not None and result_bytes:
-            data = encode_within(value, result_bytes, "the result", meter if is_metered else None)
+            data = encode_result(value, result_bytes, method, meter if is_metered else None)
     except (KeyboardInterrupt, MemoryError, StackUnavailable):
         raise
     except BaseException as error:
@@ -123,8 +130,8 @@ def run(
     if refusal is None and meter.left < 0:
         summary, message = f"LimitExceeded in {method.line.name}", f"it has used more than {meter.limit:,} steps"
         refusal = MethodFailed(summary, message, f"{summary}: {message}")
-    if refusal is None and payments and (excess := unaccepted_payments(context)):
-        asset, units = excess[0]
+    if refusal is None and payments and (excess := unaccepted_payment(context)):
+        asset, units = excess
         refusal = Refused(Reason.APPLICATION_REJECTED, f"overpaid: {units} {asset_text(asset)} not accepted")
     outcome = "ok" if refusal is None else "failed" if isinstance(refusal, MethodFailed) else "rejected"
     block.application_usage.add_run(method.line.name, outcome, meter.spent, read_clock_ns() - began_ns)

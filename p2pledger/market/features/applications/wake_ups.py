@@ -61,7 +61,7 @@ def remove_wake_up(books: Books, number: int) -> ScheduledCall | None:
 def forget_wake_up(books: Books, reference: bytes) -> None:
     """Delete the row of a wake-up whose task has left the queue."""
     books.put(ScheduledCall, ScheduledCall.key(reference), None)
-    if number_of(reference):
+    if reference.startswith(_NUMBERED):
         last = last_wake_up(books)
         books.put(LastWakeUp, _LAST_KEY, LastWakeUp(last.number, last.waiting - 1))
 

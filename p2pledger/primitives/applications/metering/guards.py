@@ -16,6 +16,7 @@ from p2pledger.primitives.applications.metering.sizes import KEY_VIEWS, SETS, co
 
 _SMALL: Final = 2**255
 """Integers below this take no steps to read."""
+_NEGATIVE_SMALL: Final = -_SMALL
 _OPERATOR_STEPS: Final = 5
 _HASHED: Final = (dict, *SETS, *KEY_VIEWS)
 _CONVERSIONS: Final[Mapping[int, Callable[[object], str]]] = {ord("a"): ascii, ord("r"): repr, ord("s"): str}
@@ -35,6 +36,8 @@ def _spend(steps: int) -> None:
 
 def _read(value: Any) -> Any:
     """Guard a value that is compared."""
+    if type(value) is int and _NEGATIVE_SMALL < value < _SMALL:
+        return value
     if meter := active_meter():
         meter.spend(reading_steps(value, meter.left))
     return value
@@ -108,8 +111,9 @@ def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[An
     is_cheap_for_integers = price not in (prices.price_power, prices.price_shift)
 
     def apply(left: Any, right: Any) -> Any:
-        if is_cheap_for_integers and type(left) is int is type(right) and abs(left) < _SMALL > abs(right):
-            return operation(left, right)
+        if is_cheap_for_integers and type(left) is int is type(right):
+            if _NEGATIVE_SMALL < left < _SMALL and _NEGATIVE_SMALL < right < _SMALL:
+                return operation(left, right)
         _spend(_OPERATOR_STEPS + price(left, right))
         result = operation(left, right)
         if name == "mod":

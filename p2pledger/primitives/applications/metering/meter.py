@@ -34,7 +34,7 @@ class Meter:
     @property
     def spent(self) -> int:
         """The steps so far. Those beyond the limit do not count, since their work was never done."""
-        return self.limit - max(self.left, 0)
+        return self.limit - self.left if self.left > 0 else self.limit
 
     def spend(self, steps: int) -> None:
         self.left -= steps

@@ -34,6 +34,7 @@ _UNCOUNTED: Final = frozenset(
 )
 """How often Python calls these depends on its version, on the hash seed, or on the garbage collector."""
 _UNTOUCHED_FIELDS: Final = frozenset({"annotation", "returns", "pattern", "type_params"})
+_TABLE_METHODS: Final = frozenset({"delete", "get", "has", "put", "scan"})
 _IDENTITY: Final = (ast.Is, ast.IsNot)
 _OPERATORS: Final[dict[type[ast.operator], str]] = {
     ast.Add: "add",
@@ -114,6 +115,13 @@ class _Rewriter(ast.NodeTransformer):
         """Return whether an expression is ``ctx`` or ``ctx.store``. They charge for themselves, and need no guard."""
         root = node.value if isinstance(node, ast.Attribute) and node.attr == "store" else node
         return isinstance(root, ast.Name) and root.id in self._contexts
+
+    def _calls_ledger(self, node: ast.Call) -> bool:
+        """Return whether a call is one such as ``ctx.emit(...)`` or ``SEATS.get(ctx, ...)``, which needs no guard."""
+        if not isinstance(node.func, ast.Attribute):
+            return False
+        takes_context = any(isinstance(each, ast.Name) and each.id in self._contexts for each in node.args[:1])
+        return self._is_context_or_store(node.func.value) or (takes_context and node.func.attr in _TABLE_METHODS)
 
     # --- functions, loops and branches ----------------------------------------------------------------------------
 
@@ -208,7 +216,7 @@ class _Rewriter(ast.NodeTransformer):
         if isinstance(node.func, ast.Name) and node.func.id == "type" and len(node.args) == 1:
             node.func = _guard("call", node.func, at=node.func)
             return _guard("public_type", node, at=node)
-        if not (isinstance(node.func, ast.Attribute) and self._is_context_or_store(node.func.value)):
+        if not self._calls_ledger(node):
             node.func = _guard("call", node.func, at=node.func)
         return node
 

@@ -16,6 +16,8 @@ from itertools import chain
 from types import MemberDescriptorType
 from typing import Any, Final
 
+from p2pledger.primitives.applications.scalars import Account
+
 TEXTS: Final = (str, bytes, bytearray)
 SETS: Final = (set, frozenset)
 CHARACTERS_PER_STEP: Final = 16
@@ -32,7 +34,7 @@ UNCOUNTED_MARK: Final = "__p2pledger_uncounted__"
 """An attribute of each such method."""
 _COMPARISONS: Final = frozenset(f"__{name}__" for name in ("bool", "eq", "ge", "gt", "hash", "le", "len", "lt", "ne"))
 _OWN_MODULES: Final = "p2pledger_"
-_SCALARS: Final = frozenset({str, int, bytes, bool, float, type(None), Decimal})
+_SCALARS: Final = frozenset({str, int, bytes, bool, float, type(None), Account, Decimal})
 _FRACTION_STEPS: Final = 10
 _WORD_BITS: Final = 256
 _WORD_DIGITS: Final = 77
@@ -124,7 +126,7 @@ def attributes_of(value: object) -> list[object]:
 
 def is_model(kind: type) -> bool:
     """Return whether a class is a model of pydantic."""
-    return "__pydantic_decorators__" in vars(kind)
+    return "__pydantic_decorators__" in kind.__dict__
 
 
 def _fields_of(value: Any) -> list[object] | None:

@@ -263,6 +263,11 @@ ENDLESS = [
     "try:\n    while True: pass\nexcept BaseException:\n    raise Reject('fine')",
     "[0 for _ in range(n)]",
     "branch(45)",
+    *(
+        f"text = 'x' * 10**6\nfor _ in range(50):\n    with contextlib.suppress(Exception): {use}"
+        for use in ("ctx.store.get(text)", "ctx.store['a'] = text", "ctx.emit('a', text=text)", "ctx.paid(text)")
+    ),
+    "class Lazy(dict):\n    def items(self):\n        for _ in range(10**7): pass\n        return []\nreturn Lazy()",
     "sum(range(n))",
     "list(enumerate(range(n)))",
     "[*range(n)]",

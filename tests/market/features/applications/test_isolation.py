@@ -181,6 +181,37 @@ def test_the_limit_on_recursion_does_not_depend_on_specialisation(tmp_path):
     assert {receipt.succeeded for receipt in sandbox.execute(block).receipts()} == {True, False}
 
 
+LAST_LEVELS = """
+LIBRARY = {}
+exec("def descend(n, f, *arguments): return descend(n - 1, f, *arguments) if n else f(*arguments)", LIBRARY)
+
+def nest(depth):
+    return nest(depth - 1) if depth else 0
+
+class App(Application):
+    @transaction
+    def use(self, ctx: Context, what: str, depth: int) -> None:
+        uses = {
+            "builtin": (int,),
+            "json": (json.loads, "[[1]]"),
+            "nest": (nest, 48),
+            "sender": (getattr, ctx, "sender"),
+            "store": (ctx.store.get, "row"),
+        }
+        LIBRARY["descend"](depth, *uses[what])
+"""
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="release 0.7.0 runs applications only in Python 3.11")
+def test_a_method_of_rules_9_has_the_stack_that_release_0_7_0_gave_it(tmp_path):
+    application = write(tmp_path / "a.py", LAST_LEVELS)
+    sandbox = Sandbox(["alice"], application=application, rules=9, check_determinism=False)
+    for what, deepest in {"builtin": 396, "json": 391, "nest": 346, "sender": 393, "store": 314}.items():
+        sandbox.call("use", by="alice", what=what, depth=deepest)
+        with pytest.raises(p2pledger.Refused, match="RecursionError"):
+            sandbox.call("use", by="alice", what=what, depth=deepest + 1)
+
+
 PROBING = """
 import abc
 
