@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, cast
 
+from p2pledger.client.api.preparing.own_sides import in_calendar_order
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.errors import InvalidInput
@@ -40,7 +41,7 @@ def with_register_calendar(state: Readable, operation: Operation, fields: Mappin
 def _dated_assets(books: Books, operation: Operation) -> list[bytes]:
     match operation:
         case Instruct():
-            rows = [(leg.asset, books.asset(leg.asset)) for leg in operation.legs]
+            rows = [(asset, books.asset(asset)) for asset in in_calendar_order(leg.asset for leg in operation.legs)]
             return [asset for asset, row in rows if row and row.kind is AssetKind.SECURITY][:1]
         case AnnounceAction() | AnnounceReorganisation() | CommitUnits() | ReserveUnits():
             return [operation.asset]

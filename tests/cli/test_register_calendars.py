@@ -10,6 +10,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id
 from p2pledger.validation import Sandbox
+from tests.services.venues.files import directory_of
 
 SHARE, ELSEWHERE, CASH = "DE0007164600@CSDC", "DE0007164600@CCDC", "CNY@ICBC"
 HOURS = {"opening_minute": "08:00", "settlement_minute": "12:00", "cut_off_minute": "17:00", "late": "move"}
@@ -185,3 +186,35 @@ def test_a_sandbox_has_the_same_default():
     for name, fields in (("announce_action", dividend), ("instruct", {**trade, "leg_count": 2})):
         assert chain.operation(name, **fields).calendar == "EAST"
         assert chain.operation(name, **fields, calendar="").calendar == ""
+
+
+@pytest.mark.parametrize("has_own_references", [False, True])
+def test_the_sides_of_an_exchange_across_registers_match_in_any_order_of_legs(cluster, has_own_references):
+    ledger, bond = cluster.ledger(), "XS9900000019@CCDC"
+    ledger.market.define(asset=bond, kind="security", decimals=0, issuer="broker-8", name="Bond").check()
+    ledger.market.set_calendar(by="CCDC", name="WEST", utc_offset="-05:00", weekend="sat,sun", **HOURS).check()
+    legs = [f"broker-1,broker-2,{SHARE},10", f"broker-2,broker-1,{bond},20"]
+    for by, other in (("broker-1", "broker-2"), ("broker-2", "broker-1")):  # Each firm lists its delivery first.
+        reference = {"own_reference": by} if has_own_references else {}
+        made = ledger.do("instruct", **side(by, other, legs="; ".join(legs), **reference)).check().made
+        legs.reverse()
+    assert ledger.client.instruction(bytes.fromhex(made)).statement.line.matching == "matched"
+
+
+def test_an_imported_row_that_becomes_a_side_needs_no_calendar(cluster, p2pledger, tmp_path):
+    ledger, home = cluster.ledger(), directory_of(cluster, tmp_path / "buyer", "broker-2")
+    made = ledger.do("instruct", **side("broker-1", "broker-2", own_reference="S-1")).check().made
+    header = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency\n"
+    (file := tmp_path / "trades.csv").write_text(
+        f"{header}B-1,2031-03-04,2031-03-06,broker-1,broker-2,{SHARE},10,100.00,{CASH}\n"
+    )
+    done = p2pledger("import", file, "-d", home)
+    assert done.code == 0, done.talk + done.data
+    assert ledger.client.instruction(bytes.fromhex(made)).statement.line.matching == "matched"
+
+
+def test_the_raw_command_for_a_contract_can_accept_utc_days(cluster, p2pledger):
+    terms = Terms.read({**LOAN, "gracePeriod": "P1D"}).encode().hex()
+    command = "tx", "raw", "agree-contract", "--by", "broker-1", "--other", "broker-2", "--terms", terms
+    assert "--accept-risk no-calendar" in " ".join(p2pledger(*command, "-d", cluster.directory).talk.split())
+    assert p2pledger(*command, "--accept-risk", "no-calendar", "-d", cluster.directory).code == 0

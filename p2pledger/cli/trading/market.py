@@ -124,7 +124,7 @@ def operation_command(operation: str) -> Any:
 
     A calendar may name its time zone, whose offsets from UTC are then looked up here.
     """
-    from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, PRICING
+    from p2pledger.client.api.checks.confirmed_terms import ANNOUNCING, DATED, PRICING
     from p2pledger.client.api.checks.hash_locks import FULFIL_ESCROW
     from p2pledger.client.api.checks.upgrade_risks import UPGRADE_OPERATIONS
     from p2pledger.client.api.market import EXTRA_FIELDS
@@ -143,7 +143,8 @@ def operation_command(operation: str) -> Any:
     has_on = any(item.name == "on" for item in kind.form)
     has_policy = any(isinstance(item, SigningPolicy) for item in kind.form)
     has_lists = kind.amends is not None and bool(kind.amends.lists)
-    has_risk = has_policy or has_lists or kind.__name__ in {*ANNOUNCING, *PRICING, *UPGRADE_OPERATIONS, FULFIL_ESCROW}
+    is_checked = kind.__name__ in {*ANNOUNCING, *DATED, *PRICING, *UPGRADE_OPERATIONS, FULFIL_ESCROW}
+    has_risk = has_policy or has_lists or is_checked
 
     def run(
         sign: list[str] | None = None,

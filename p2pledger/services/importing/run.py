@@ -203,6 +203,7 @@ class _Run:
             await trades.pairing.plan(self._sender, trades.search.retired_day)
             self._missing = await trades.pairing.missing() if trades.pairing.lists_missing else []
             await trades.check_pending_sides(self._sender)
+            await trades.check_calendars(self._sender)
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
             free.update(holdings.stated(State.NEW))

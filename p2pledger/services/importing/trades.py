@@ -339,8 +339,6 @@ class Trades:
             )
         if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
             raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
-        if is_new and day > today and not (trade.by or trade.calendar):
-            self._require_no_market(trade)
         if day < today and calendar.is_business_day(day):
             if market.now_ms > expiry_ms(calendar, day):
                 cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
@@ -354,11 +352,26 @@ class Trades:
         except Refused as refused:
             raise BadCell("settlement_date", f"{reason_message(refused.reason).rstrip('.')} ({refused.rule})") from None
 
-    def _require_no_market(self, trade: ImportedTrade) -> None:
-        """A row of both sides gets no default calendar, since both firms' imports must give the same draft any day."""
-        if name := self._market.register_calendar(trade.asset).name:
-            effect = "the trade would settle at midnight UTC, outside its market's days and hours"
-            raise BadCell("calendar", f"{effect}. Give {name} in a column calendar, or under [defaults] in a mapping")
+    async def check_calendars(self, sender: Sender) -> None:
+        """Refuse the rows of both sides that are not due and lack their market's calendar.
+
+        They get no default, since both firms' imports must give the same draft on any day. Call this after the
+        pairing: a row that it links or turns into a side gets a calendar, and one with an open draft has its terms.
+        """
+        market = self._market
+
+        async def check(row: Row) -> None:
+            trade = ImportedTrade._make(row.data)
+            if trade.by or trade.calendar or trade.is_cancellation or trade.settle_day <= self._today:
+                return
+            name = market.register_calendar(trade.asset).name
+            if name and not sender.has_open_draft(trade.salt, trade.operations()):
+                effect = "the trade would settle at midnight UTC, outside its market's days and hours"
+                remedy = f"Give {name} in a column calendar, or under [defaults] in a mapping"
+                raise BadCell("calendar", f"{effect}. {remedy}")
+
+        if any(market.calendars) and any(day > self._today and not name for _, day, name in self._by_dates):
+            await self._staging.check("trades", check)
 
     async def check_funds(self, free: Mapping[Position, int]) -> None:
         """Simulate the trades that will settle at once, in the order of ``enter``, and refuse those that stay short.

@@ -13,6 +13,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import asset_text, is_valid_isin
 from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.text.display import escape_invisible
 
@@ -45,6 +46,14 @@ def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation
     if not side.legs:
         raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
     return replace(side, leg_count=len(side.legs))
+
+
+def in_calendar_order(assets: Iterable[bytes]) -> list[bytes]:
+    """Sort an instruction's assets, of which the first security gives the default calendar.
+
+    Both firms must find the same one, however each has ordered its legs. ISINs come first, which saves reading money.
+    """
+    return sorted(set(assets), key=lambda asset: (not is_valid_isin(asset_text(asset).partition("@")[0]), asset))
 
 
 @dataclass
@@ -82,8 +91,9 @@ class SideDefaults:
         if kind in ("CommitUnits", "ReserveUnits"):
             position = cast("CommitUnits", operation)
             return replace(position, calendar=(await self._read_asset(client, position.asset)).name)
-        for leg in cast("Instruct", operation).legs if kind == "Instruct" else ():
-            if (found := await self._read_asset(client, leg.asset)).is_security:
+        legs = cast("Instruct", operation).legs if kind == "Instruct" else ()
+        for asset in in_calendar_order(leg.asset for leg in legs):
+            if (found := await self._read_asset(client, asset)).is_security:
                 return replace(cast("Instruct", operation), calendar=found.name) if found.name else operation
         return operation
 
@@ -132,7 +142,7 @@ class SideDefaults:
 
         If ``calendar`` is None, it is that of the security's register.
         """
-        read = {asset: await self._read_asset(client, asset) for asset in assets}
+        read = {asset: await self._read_asset(client, asset) for asset in in_calendar_order(assets)}
         if calendar is None:
             calendar = next((each.name for each in read.values() if each.is_security), "")
         monies = [asset for asset, found in read.items() if not found.is_security]
