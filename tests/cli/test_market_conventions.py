@@ -7,6 +7,7 @@ import trio
 
 from p2pledger import Keypair, sync
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_id
 from p2pledger.services.rscoin.party import key_named
 
 BOND, CASH, EURO = "CND100000017@CSDC", "CNY@ICBC", "EUR@ICBC"
@@ -49,6 +50,25 @@ def test_a_bonds_book_states_whether_it_quotes_in_percent(cluster, p2pledger, tm
 
     market.set_book(**BOOK, quoted_per=100).check()
     market.set_book(venue="VENUE-A", symbol="BOND", members_only=True).check()
+
+
+def test_a_face_value_after_the_listing_puts_the_books_prices_in_doubt(cluster, p2pledger, tmp_path):
+    market, home = cluster.ledger().market, ("-d", cluster.directory)
+    market.set_book(**BOOK).check()
+    with pytest.raises(InvalidInput, match="the book BOND quotes one unit"):
+        market.set_face_value(by="CSDC", asset=BOND, face_value="1")
+    name = next(line.name for line in cluster.ledger().client.assets().lines if line.asset == asset_id(BOND))
+    (file := tmp_path / "instruments.csv").write_text(
+        f'instrument,register,name,face_value\n{BOND.replace("@", ",")},"{name}",1\n'
+    )
+    refused = p2pledger("import", file, *home)
+    assert (refused.code, "quotes one unit" in refused.talk + refused.data) == (2, True)
+    command = "asset", "set-face-value", "--by", "CSDC", "--asset", BOND, "--face-value", 1, "--simulate", *home
+    assert [p2pledger(*command, *more).code for more in ((), ("--accept-risk", "percent-price"))] == [2, 0]
+
+    market.set_face_value(by="CSDC", asset=BOND, face_value="100").check()
+    market.set_book(venue="VENUE-A", symbol="BOND", reference_price="995").check()
+    market.set_face_value(by="CSDC", asset=BOND, face_value="1000").check()  # The book's price is that of a unit.
 
 
 def test_a_repo_agreement_in_euros_states_its_day_count(cluster):

@@ -14,6 +14,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.keyfiles import KeyFile, key_path
+from p2pledger.client.api.checks.unit_prices import explain_doubtful_books
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
@@ -249,6 +250,8 @@ class Standing:
             await market.look_up([present.issuer])
             require_same("issuer", market.name(issuer if issuer_name else present.issuer), market.name(present.issuer))
             is_described = await self._descriptions.check(row, present, keeper, description)
+            if setting and (doubts := await explain_doubtful_books(market.client, setting[0])):
+                raise BadCell("face_value", f"{doubts[0]}. If that is meant, use 'asset set-face-value'")
             if setting:
                 return self._definitions.append(Job(row, salt_of("face value", asset), setting, (keeper,)))
             return self._staging.mark(row, State.NEW if is_described else State.PRESENT)

@@ -30,7 +30,9 @@ DATED: Final = frozenset(
 )
 _WITH_CONVENTIONS: Final = frozenset({"AgreeRepoTerms", "SetBook"})
 BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})
-PRICING: Final = frozenset({"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote"})
+PRICING: Final = frozenset(
+    {"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote", "SetFaceValue"}
+)
 """The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""
 
 

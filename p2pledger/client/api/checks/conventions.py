@@ -6,10 +6,9 @@ These are the day count of a repo agreement, and the unit in which the order boo
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final
 
-from p2pledger.client.api.checks.unit_prices import explain_doubtful_prices
+from p2pledger.client.api.checks.unit_prices import PAR_PERCENT, explain_doubtful_prices
 from p2pledger.client.api.preparing.register_calendars import has_record
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.repos import AgreeRepoTerms
@@ -21,8 +20,11 @@ if TYPE_CHECKING:
     from p2pledger.primitives.schema.schemas import Operation
 
 _ACTUAL_365_CURRENCIES: Final = frozenset({"AUD", "CAD", "CNY", "GBP", "HKD", "JPY", "NZD", "SGD"})
-"""The currencies whose repo markets count a year as 365 days. Those of the euro and the dollar count 360."""
-_PAR_PERCENT: Final = Decimal(100)
+"""The currencies whose repo markets count a year as 365 days. Those of the euro and the dollar count 360.
+
+They agree with the overnight indexes in OpenGamma Strata's OvernightIndexData.csv, and for CNY with the repo fixing
+in QuantLib's ChinaFixingRepo.
+"""
 
 
 async def require_conventions(
@@ -43,6 +45,6 @@ async def require_conventions(
 
 async def require_unit_quotes(client: Client, security: bytes) -> None:
     """Raise InvalidInput ``missing_field`` if a price in percent would be misread in a book that quotes one unit."""
-    if doubts := await explain_doubtful_prices(client, [(security, _PAR_PERCENT)]):
+    if doubts := await explain_doubtful_prices(client, [(security, PAR_PERCENT)]):
         hint = "Give the units for which a price is quoted: 1, or 100 for prices in percent of a face value of 1"
         raise InvalidInput("field quoted_per is missing", why=doubts[0], hint=hint, code="missing_field")

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from decimal import Decimal, InvalidOperation
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import decode
@@ -17,6 +19,7 @@ from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.board import SendQuote
 from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
+from p2pledger.primitives.market.face_values import SetFaceValue
 from p2pledger.primitives.market.instruments import Describe
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering
 from p2pledger.primitives.names import asset_id, asset_text, is_valid_isin
@@ -24,12 +27,14 @@ from p2pledger.primitives.responses.face_values import FaceValueList
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.amendments import term_fields
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.prices import price_text
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.schema.schemas import Operation
 
+PAR_PERCENT: Final = Decimal(100)
 _MAX_PERCENT: Final = 200
 _MIN_PERCENT: Final = 20
 """Below it, a price that is small against the face value is taken to be that of a defaulted bond."""
@@ -42,18 +47,42 @@ _ORDINARY_SHARE: Final = "ES"
 
 async def confirm_unit_prices(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for a price that looks like a percentage, or log an accepted one."""
+    remedy = "Give the price of one unit; a bond also needs its face value ('asset set-face-value')"
+    if all(isinstance(each, SetFaceValue) for each in operations):
+        remedy = "Ask the venue whether its book needs another quoted_per"
     for risk in await find_percent_prices(client, operations):
-        confirm_risk(
-            Risk.PERCENT_PRICE,
-            risk,
-            "Give the price of one unit; a bond also needs its face value ('asset set-face-value')",
-        )
+        confirm_risk(Risk.PERCENT_PRICE, risk, remedy)
 
 
 async def find_percent_prices(client: Client, operations: Sequence[Operation]) -> list[str]:
-    """Return a warning for each price that looks like a percentage. It takes at most two requests."""
+    """Return a warning for each price that looks like a percentage. All prices together take at most two requests."""
     prices = [found for each in operations if (found := _price_in(each)) and found[1] <= _MAX_PERCENT]
-    return await explain_doubtful_prices(client, prices) if prices else []
+    risks = await explain_doubtful_prices(client, prices) if prices else []
+    for each in operations:
+        if isinstance(each, SetFaceValue):
+            risks += await explain_doubtful_books(client, each)
+    return risks
+
+
+async def explain_doubtful_books(client: Client, setting: SetFaceValue) -> list[str]:
+    """Return a warning for each book that quotes one unit, where the new face value makes its prices look like percent.
+
+    A book without a price yet is judged by par, as a new book is.
+    """
+    face_value = Decimal(price_text(setting.face_value))
+    if not face_value or not _looks_like_percent(PAR_PERCENT, face_value):
+        return []
+    risks = []
+    for book in (await fetch_all_pages(partial(client.books, security=setting.asset))).statement.lines:
+        price = Decimal(book.ticker.last_price or book.reference_price or 0) or PAR_PERCENT
+        is_doubtful = price <= _MAX_PERCENT and _looks_like_percent(price, face_value)
+        if is_doubtful and book.quoted_per == 1 and book.phase != "delisted":
+            risks.append(
+                f"the book {escape_invisible(book.symbol)} quotes one unit, so a price of {price:f} there is no "
+                f"percentage of the face value {face_value:f}"
+            )
+    cfi = (await _fetch_cfi_codes(client, [setting.asset])).get(setting.asset, "") if risks else ""
+    return [] if cfi.startswith(_ORDINARY_SHARE) else risks
 
 
 async def explain_doubtful_prices(client: Client, prices: Sequence[tuple[bytes, Decimal]]) -> list[str]:
