@@ -21,7 +21,10 @@ from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.legs import prove_leg
 from p2pledger.client.confidential.notes import NoteContents, SignedTicket, new_ticket, note_keypair, seal
 from p2pledger.client.confidential.opening import OpeningFile, check_opening
+from p2pledger.engine.rpc.connection import Connection
+from p2pledger.engine.rpc.witnesses import Trust
 from p2pledger.market.reading.readers import ENTITLED, READERS
+from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Open, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -154,6 +157,45 @@ def test_an_index_finds_each_block_without_a_search(market, monkeypatch):
     monkeypatch.setattr(past_blocks, "MAX_BLOCKS_BACK", 1)
     data = market.ask(write_opening, market.trade, [market.members["regulator"]], node=INDEXED)
     assert disclosed(data, market) == disclosed(market.by_regulator, market)
+
+
+@pytest.mark.slow
+def test_no_other_node_is_asked_after_a_failover_or_for_its_index(market, monkeypatch):
+    remote, asked = RemoteNetwork(market.directory), []
+    keys = {node.name: bytes.fromhex(node.key) for node in remote.state.nodes}
+    regulator, send, locate = (
+        [market.members["regulator"]],
+        Connection._send_request,
+        past_blocks.PastBlocks.transaction,
+    )
+
+    def note_request(session, message, *values):
+        if message is Query and session.node.node_key != keys[PLAIN]:
+            asked.append(values[0])
+        return send(session, message, *values)
+
+    async def write(client):
+        if client.node.node_key != keys[PLAIN]:
+            await client._fail_over(client._failover_count)
+            await client.status()
+        client._trust_only(Trust(client.genesis, {keys[PLAIN]}))
+        asked.clear()
+        return await write_opening(client, market.trade, regulator)
+
+    async def locate_and_fail_over(past, identifier):
+        found = await locate(past, identifier)
+        assert await past._client._fail_over(past._client._failover_count)
+        return found
+
+    monkeypatch.setattr(Connection, "_send_request", note_request)
+    assert disclosed(market.ask(write, node=""), market) == disclosed(market.by_regulator, market)
+    assert set(asked).isdisjoint({"at", "view", "proofs", "outcomes", "block"})
+
+    monkeypatch.setattr(past_blocks.PastBlocks, "transaction", locate_and_fail_over)
+    with pytest.raises(InvalidInput) as refusal:
+        market.ask(write, node="")
+    assert refusal.value.code == "untrusted_node"
+    assert set(asked).isdisjoint({"at", "view", "proofs", "outcomes", "block"})
 
 
 @pytest.mark.slow

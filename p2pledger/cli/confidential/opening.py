@@ -54,7 +54,7 @@ def open_transaction(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.preparing.prefixes import is_full_id
     from p2pledger.client.api.preparing.references import find_unique_match
-    from p2pledger.client.confidential.disclosing import write_opening
+    from p2pledger.client.confidential.disclosing import reads_for, write_opening
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.engine.storage.files import write_durably
 
@@ -67,7 +67,8 @@ def open_transaction(
             if is_full_id(transaction):
                 identifier = bytes.fromhex(transaction)
             else:
-                identifier = (await find_unique_match(client, "transaction", transaction)).id
+                with reads_for(client, keypairs):
+                    identifier = (await find_unique_match(client, "transaction", transaction)).id
             return await write_opening(client, identifier, keypairs, with_change=with_change)
 
     data = trio.run(run)

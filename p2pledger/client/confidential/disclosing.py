@@ -12,6 +12,7 @@ The amounts of inputs and of change are left out, since they tell a balance and 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from itertools import islice
 from typing import Final
@@ -39,6 +40,7 @@ from p2pledger.client.confidential.opening import (
 )
 from p2pledger.client.confidential.past_blocks import PastBlocks
 from p2pledger.engine.ledger.tables import Account, Table
+from p2pledger.engine.rpc.failover import private_reads
 from p2pledger.market.proofs.holding_proof import owner_in
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair, verify
@@ -58,9 +60,19 @@ async def write_opening(
     ``unknown_transaction``, ``nothing_to_open`` (the keys read no note), ``not_entitled`` or ``wrong_engine``.
     """
     keypairs = list(keypairs)
+    with reads_for(client, keypairs):
+        return await _write_opening(client, transaction, keypairs, with_change)
+
+
+def reads_for(client: Client, keypairs: Sequence[Keypair]) -> AbstractContextManager[None]:
+    """Return the context of an opening's reads: private with keys. Raises InvalidInput ``untrusted_node``."""
     if keypairs and not client._trusts_node:
         hint = "Name your own node or the keeper's, with --node or node="
         raise InvalidInput("the validators that are asked would learn who has traded", hint=hint, code="untrusted_node")
+    return private_reads() if keypairs else nullcontext()
+
+
+async def _write_opening(client: Client, transaction: bytes, keypairs: list[Keypair], with_change: bool) -> bytes:
     past = PastBlocks(client)
     height, settled = await past.transaction(transaction)
     writer = _OpeningWriter(client, past, height, keypairs)

@@ -13,8 +13,9 @@ At a node that the client does not trust, each read is answered by its witnesses
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from math import inf
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
@@ -22,7 +23,15 @@ import trio
 
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.background import background_tasks
-from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, PendingRequest, TimedOut, Unconfirmed
+from p2pledger.engine.rpc.connection import (
+    Connection,
+    ConnectionLost,
+    Endpoint,
+    PendingRequest,
+    RequestFailed,
+    TimedOut,
+    Unconfirmed,
+)
 from p2pledger.engine.rpc.staleness import accept_stale, is_stale_allowed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
@@ -53,6 +62,27 @@ _MAX_SESSION_LOSSES: Final = 3
 """The maximum number of reconnections for one read, since a node may accept each session and then drop it."""
 _T = TypeVar("_T")
 _Answer: TypeAlias = Answer | MarkedAnswer
+_are_reads_private: ContextVar[bool] = ContextVar("are_reads_private", default=False)
+
+
+@contextmanager
+def private_reads() -> Iterator[None]:
+    """Within this block, send no query to a node or an index that the client does not trust, even after a failover.
+
+    Such a read raises RequestFailed ``untrusted_node``.
+    """
+    token = _are_reads_private.set(True)
+    try:
+        yield
+    finally:
+        _are_reads_private.reset(token)
+
+
+def require_public_read() -> None:
+    """Call this before asking an untrusted node. Raises RequestFailed ``untrusted_node`` within ``private_reads``."""
+    if _are_reads_private.get():
+        what = "the query is private, and would go to a node that you have not chosen"
+        raise RequestFailed(what, hint="Name a running node with --node or node=", code="untrusted_node")
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +203,8 @@ class Failover(Connection):
     async def _read_once(self, kind: str, arguments: tuple[Value, ...], seen: int) -> tuple[_Answer, Staleness | None]:
         await self._resume_session()
         is_trusted = self._trusts_node
+        if not is_trusted:
+            require_public_read()
         if not is_trusted and self._witnesses is not None and self._witnesses.confirms(kind):
             if self._is_lost:
                 raise self.connection_lost_error()

@@ -22,7 +22,7 @@ from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, NodeRefused, RequestFailed
-from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, SILENCE_TIMEOUT_S
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, SILENCE_TIMEOUT_S, require_public_read
 from p2pledger.engine.rpc.staleness import StaleAnswer, accept_stale, is_stale_allowed
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
@@ -265,6 +265,7 @@ async def open_index(client: Connection, kind: type[_IndexT], max_wait_s: float 
             return index
         others = index._witnesses = witnesses.for_index()
         try:
+            require_public_read()
             if await others.are_enough_reachable():
                 return index
         except BaseException:
