@@ -209,7 +209,7 @@ class Package:
     ``items``: the objects of each kind of ``FILES``, and ``files`` the manifest and the files that hold them.
 
     ``omitted`` names what the ledger does not keep. ``errors`` are collected, so that one run reports them all.
-    ``ignored``: the fields that the user accepts to lose.
+    ``ignored``: the fields that the user accepts to lose. ``altered_files`` differ from their sums in the manifest.
     """
 
     issuer: Item
@@ -219,6 +219,7 @@ class Package:
     omitted: Notes = field(default_factory=Notes)
     errors: dict[str, InvalidInput] = field(default_factory=dict)
     ignored: Collection[str] = ()
+    altered_files: list[str] = field(default_factory=list)
 
     def refuse(self, error: InvalidInput) -> None:
         self.errors.setdefault(str(error), error)
@@ -315,8 +316,10 @@ def _read(read: Callable[[str, int], bytes], name: str) -> Package:
                 left -= len(data := read(posixpath.join(posixpath.dirname(name), relative), left))
             except OSError as error:
                 raise _unreadable(error, relative) from None
-            if entry.text("md5", "").lower() != md5(data, usedforsecurity=False).hexdigest():
+            if (stated := entry.text("md5", "").lower()) != md5(data, usedforsecurity=False).hexdigest():
                 package.warnings.add("the manifest's MD5 sum does not match", relative)
+                if stated:
+                    package.altered_files.append(relative)
             package.items[kind] += _items(package, _parsed(data, relative), kind)
     package.raise_errors()  # Without all files, the history would show errors that it does not have.
     return package

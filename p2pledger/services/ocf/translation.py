@@ -94,6 +94,9 @@ def translate(
     The plan is valid only if ``raise_errors`` finds no error.
     """
     package.ignored = ignored_fields
+    for name in package.altered_files:
+        what = f"{name} does not have the manifest's MD5 sum, so it was damaged or edited"
+        package.refuse_unless_ignored(package.files[0], "md5", what)
     plan = _Translation(package, identities, today).run()
     check_fields(package)
     return plan
@@ -102,6 +105,7 @@ def translate(
 class _Translation:
     def __init__(self, package: Package, identities: Identities, today: int) -> None:
         self._package, self._today = package, today
+        self._first_excess_days: dict[str, int] = {}
         self._recorder = recorder = Recorder(package, identities)
         self._pools, self._schedules = Pools(recorder), Schedules(package)
         self._stock = Stock(recorder, self._pools)
@@ -430,14 +434,17 @@ class _Translation:
             raise not_adding_up(item, f"{name} has no conversion right into a class")
 
     def _check_limits(self, day: int) -> None:
-        """Warn of exceeded share limits and pools. It is no error, since the records may be accurate."""
-        recorder, warnings = self._recorder, self._package.warnings
+        """Refuse exceeded share limits and pools. The records may be accurate, so the user can accept a warning."""
+        recorder, package, excesses = self._recorder, self._package, []
         for name in recorder.classes:
             row = class_of(recorder.replay.books, recorder.identities.asset(name))
             if row and 0 < row.terms.authorised < row.shares + row.options:
-                warnings.add(f"the shares and options of {name} exceed its authorised shares on", day_text(day))
-        for name in self._pools.exceeded():
-            warnings.add(f"the grants of {name} exceed its pool on", day_text(day))
+                excesses.append(f"the shares and options of {name} exceed its authorised shares")
+        excesses += [f"the grants of {name} exceed its pool" for name in self._pools.exceeded()]
+        for excess in excesses:
+            package.warnings.add(f"{excess} on", day_text(day))
+            first_day = self._first_excess_days.setdefault(excess, day)
+            package.refuse_unless_ignored(package.issuer, "exceeded_limits", f"{excess} on {day_text(first_day)}")
 
 
 def _expiries(grant: Item) -> list[tuple[int, int]]:

@@ -143,7 +143,7 @@ def export(request, tmp_path_factory):
     elif request.param == "records":
         world = with_records_and_leavers()
     elif request.param in ("acme", "one_grant"):
-        world = Imported(request.getfixturevalue("shared_data") / "ocf" / request.param).entered()
+        world = Imported(request.getfixturevalue("shared_data") / "ocf" / request.param, ignored=["md5"]).entered()
     else:
         world = made_on_the_ledger(is_merged=request.param == "merged")
     return world, exported(world, tmp_path_factory.mktemp("export"))

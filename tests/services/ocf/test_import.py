@@ -27,7 +27,7 @@ def certificates(found, names):
 
 @pytest.mark.slow
 def test_acme_has_the_certificates_of_the_coalitions_validator_on_each_day(shared_data):
-    imported = Imported(shared_data / "ocf/acme")
+    imported = Imported(shared_data / "ocf/acme", ignored=["md5"])
     world, rows = (
         imported.entered(),
         csv.reader((shared_data / "ocf/acme_certificates.csv").read_text().splitlines()[1:]),
@@ -48,7 +48,7 @@ def test_acme_has_the_certificates_of_the_coalitions_validator_on_each_day(share
 
 
 def test_one_grant_vests_as_in_the_coalitions_fixture(shared_data):
-    found = vesting(Imported(shared_data / "ocf/one_grant").entered())
+    found = vesting(Imported(shared_data / "ocf/one_grant", ignored=["md5"]).entered())
     expected = list(csv.reader((shared_data / "ocf/one_grant_vesting.csv").read_text().splitlines()[1:]))
     assert [[day_text(each.day), each.quantity, each.total] for each in found.instalments] == expected
     assert len(expected) == 37
@@ -166,13 +166,33 @@ def test_a_bad_history_is_refused_by_name(tmp_path, message, transactions):
         ("no field colour", [stock("2024-08-01", "N", "bob", 1, colour="red")]),
         ("empty balance_security_id", [cancel("C-7", 9_000, balance_security_id="")]),
         ("used twice, and becomes: C-7/2", [{**stock("2024-08-01", "N", "bob", 1), "custom_id": "C-7"}]),
-        ("exceed its authorised shares", [stock("2024-08-01", "N", "bob", 200_000)]),
-        ("exceed its pool", [grant("2024-08-01", "N", "bob", 4_000)]),
         ("no vesting start", [grant("2024-08-01", "N", "bob", 1, vesting_terms_id="terms")]),
     ],
 )
 def test_a_flaw_gives_a_warning(tmp_path, message, transactions):
     assert message in str(Imported(lantern(tmp_path, *transactions)).warnings)
+
+
+@pytest.mark.parametrize(
+    ("message", "transaction"),
+    [
+        ("exceed its authorised shares", stock("2024-08-01", "N", "bob", 200_000)),
+        ("exceed its pool", grant("2024-08-01", "N", "bob", 4_000)),
+    ],
+)
+def test_an_exceeded_limit_is_refused_unless_it_is_ignored(tmp_path, message, transaction):
+    path = lantern(tmp_path, transaction)
+    with pytest.raises(InvalidInput, match=message):
+        Imported(path)
+    assert message in str(Imported(path, ignored=["exceeded_limits"]).warnings)
+
+
+def test_a_file_that_was_edited_after_its_export_is_refused_unless_its_sum_is_ignored(tmp_path):
+    [file] = lantern(tmp_path).glob("Transactions*")
+    file.write_text(file.read_text() + "\n")
+    with pytest.raises(InvalidInput, match="MD5"):
+        Imported(tmp_path)
+    assert "MD5" in str(Imported(tmp_path, ignored=["md5"]).warnings)
 
 
 def test_cancelled_options_stay_out_of_a_pool_that_retires_them(tmp_path):

@@ -153,7 +153,7 @@ def test_what_returns_to_a_pool_counts_once(tmp_path, default, transactions, cha
             if "exercise_price" in each:
                 each.setdefault("stock_class_id", "common")
 
-    imported = Imported(lantern(tmp_path, *transactions, change=change))
+    imported = Imported(lantern(tmp_path, *transactions, change=change), ignored=["exceeded_limits"])
     before, after = (summary(imported.at(date))[0].pools for date in ("2024-07-31", "2024-09-01"))
     assert tuple(int(new.available) - int(old.available) for old, new in zip(before, after, strict=True)) == changes
 
