@@ -25,6 +25,7 @@ class Risk(StrEnum):
 
     OLD_RULES = "old-rules"
     RIVAL_PROPOSAL = "rival-proposal"
+    NO_SUCCESSOR = "no-successor"
     UNVERIFIED_SIGNERS = "unverified-signers"
     FAILING_UPGRADE = "failing-upgrade"
 

@@ -60,8 +60,6 @@ async def change_risks(
     has_fee = any(isinstance(one, to.SetParameter) and one.name == "least_fee" and one.value for one in changes)
     if has_fee and not genesis.issued and not genesis.parameters.block_reward and not await client.least_fee():
         risks += await _unfunded(client, changes)
-    if warn and any(isinstance(change, to.ExpelMember) for change in changes):
-        await _warn_of_orphaned_registers(client, changes, warn)
     return risks
 
 
@@ -77,16 +75,6 @@ async def _unfunded(client: Client, changes: Sequence[to.Change]) -> list[str]:
     poor = sorted(parties.name_of(account) or account.hex() for account in accounts)
     shown = ", ".join(poor[:_MAX_NAMED]) + (f" and {len(poor) - _MAX_NAMED} more" if poor[_MAX_NAMED:] else "")
     return [f"members without native money could send no transaction: {shown}"] if poor else []
-
-
-async def _warn_of_orphaned_registers(
-    client: Client, changes: Sequence[to.Change], warn: Callable[[str], None]
-) -> None:
-    expelled = {change.member for change in changes if isinstance(change, to.ExpelMember)}
-    expelled -= {change.member for change in changes if isinstance(change, to.NameSuccessor)}
-    for keeper in (await client.readers()).statement.keepers:
-        if keeper.account in expelled:
-            warn(f"{keeper.name} keeps a register, which nobody can serve until name_successor hands it on")
 
 
 def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> list[Validator]:

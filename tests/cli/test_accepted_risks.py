@@ -9,6 +9,9 @@ from p2pledger import accept_risk, sync
 from p2pledger.client.risks import DEFAULT_RISKS, Risk, confirm_risk, confirm_risks
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.changes import ExpelMember, SetBylaw
+from p2pledger.primitives.market.definitions import FIX_BYLAW
+from p2pledger.primitives.names import genesis_account_id
 
 
 def passes(risk):
@@ -65,3 +68,45 @@ def test_a_command_that_accepts_one_risk_is_stopped_by_the_next(p2pledger):
         assert not hint(*propose, "idempotency_days=9")
         assert "rival-proposal" in hint(*propose, "due_per_block=900", "--accept-risk")
         assert not hint(*propose, "due_per_block=900", "--accept-risk", "rival-proposal")
+
+
+def test_the_option_without_a_name_does_not_take_the_next_argument(p2pledger):
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        proposal, by = ("network", "proposal"), ("--by", "CCDC", "-d", cluster.directory)
+        assert p2pledger(*proposal, "make", "--accept-risk", "--set", "due_per_block=600", *by).code == 0
+        voted = p2pledger(*proposal, "vote", "--accept-risk", 1, "yes", *by)
+        assert voted.code == 0, voted.talk
+
+
+def test_a_proposal_leaves_no_register_without_a_keeper_and_drops_no_definition(p2pledger, tmp_path):
+    with sync.Cluster(2, seed=7, processes=False, index=False) as cluster:
+        ledger, file = cluster.ledger(), tmp_path / "proposal.toml"
+
+        def propose(*changes, options=()):
+            file.write_text(f'title = "t"\nchange = [{", ".join(f"{{ {each} }}" for each in changes)}]')
+            words = "network", "proposal", "make", file, "--by", "CCDC", *options, "--json"
+            return p2pledger(*words, "-d", cluster.directory).values.get("hint", "")
+
+        def call(change):
+            return ledger.do("propose", by="CCDC", title="t", options=[{"name": "yes", "changes": [change.encode()]}])
+
+        def definitions(*versions, digit="a"):
+            return " ".join(f"{version}={digit * 64}" for version in versions)
+
+        expel = 'do = "expel_member", member = "CSDC"'
+        assert "no-successor" in propose(expel, options=["--accept-risk"])
+        with pytest.raises(InvalidInput, match="CSDC keeps a register"):
+            call(ExpelMember(genesis_account_id("CSDC")))
+        assert not propose(expel, options=["--accept-risk", "no-successor"])
+        assert not propose(expel, 'do = "name_successor", member = "CSDC", successor = "CCDC"')
+
+        made = call(SetBylaw(FIX_BYLAW, definitions("FIX.4.4"))).check().made
+        for voter in cluster.nodes:
+            ledger.do("cast_vote", by=voter, proposal=made, ranking=[1]).check()
+        assert p2pledger("network", "proposal", "show", made, "--wait", "-d", cluster.directory).code == 0
+        bylaw = f'do = "set_bylaw", name = "{FIX_BYLAW}", text = '
+        assert "dropped-item" in propose(f'{bylaw}"{definitions("FIXT.1.1")}"')
+        with pytest.raises(InvalidInput, match=r"would drop FIX\.4\.4"):
+            call(SetBylaw(FIX_BYLAW, definitions("FIXT.1.1")))
+        assert not propose(f'{bylaw}"{definitions("FIX.4.4", "FIXT.1.1", digit="b")}"')
+        assert not propose(f'{bylaw}""')

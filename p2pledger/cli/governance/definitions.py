@@ -22,7 +22,8 @@ def definitions(
 ) -> None:
     """Print a proposal that names message definitions by version and SHA-256.
 
-    It replaces all definitions of each standard that has a file here. Submit it with 'network proposal make'.
+    Give all files of a standard, since the proposal replaces its list. Submit it with 'network proposal make',
+    which refuses to drop a listed version.
 
     \b
     Example: p2pledger network definitions FIX44.xml xsd/sese.*.xsd > definitions.toml

@@ -325,7 +325,7 @@ async def _confirm_risks(
     is_harmless: bool,
 ) -> None:
     """Check each option of a new proposal, or the option that a vote would carry."""
-    from p2pledger.client.api.checks.rival_proposals import describe_rival_proposals
+    from p2pledger.client.api.checks.proposal_risks import find_proposal_risks
     from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.cluster.risks import change_risks
     from p2pledger.primitives.market.changes import decode_change
@@ -340,8 +340,7 @@ async def _confirm_risks(
     for option in options:
         changes = [decode_change(data) for data in option.changes]
         risks += await change_risks(remote, client, changes, names, warn if isinstance(operation, Propose) else None)
-    rivals = await describe_rival_proposals(client, [operation])
-    confirm({Risk.HALT: risks, Risk.RIVAL_PROPOSAL: rivals}, accepted, is_harmless=is_harmless)
+    confirm({Risk.HALT: risks, **await find_proposal_risks(client, [operation])}, accepted, is_harmless=is_harmless)
 
 
 def _carried(response: ProposalStatement, vote: CastVote) -> Sequence[Option]:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from p2pledger.client.api.checks.rival_proposals import describe_rival_proposals
+from p2pledger.client.api.checks.proposal_risks import find_proposal_risks
 from p2pledger.client.api.client import Client
 from p2pledger.client.risks import Risk, confirm_risks
 from p2pledger.engine.rpc.connection import Endpoint, RequestFailed
@@ -43,8 +43,7 @@ _log: Final = logging.getLogger("p2pledger")
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for the risks of these operations, or log those that are accepted."""
     halts = await upgrade_risks(client, operations, _log.warning)
-    rivals = await describe_rival_proposals(client, operations)
-    confirm_risks({Risk.HALT: halts, Risk.RIVAL_PROPOSAL: rivals}, "Remove the cause")
+    confirm_risks({Risk.HALT: halts, **await find_proposal_risks(client, operations)}, "Remove the cause")
 
 
 async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:
