@@ -40,7 +40,7 @@ def recovered_config(institution: Institution, options: SettingOptions, report: 
             config = replace(config, network="")
     else:
         config = ServerConfig(folder, card.name, *host_and_port(card.address), address=card.address, region=card.region)
-        config = replace(config, index=True)
+        config = replace(config, index=not options.keep_blocks)  # An index would undo the bound on the disk.
         report(f"{folder / CONFIG_FILE} was lost, and there is no {copy}")
         report(f"not restored: {_describe_lost(options, options.address or card.address)}")
     listened_at_address = config.address and host_and_port(config.address) == (config.listen_host, config.listen_port)
@@ -57,7 +57,7 @@ def _describe_lost(options: SettingOptions, address: str) -> str:
     defaults = (
         (options.listen, f"--listen (now {address})"),
         (options.metrics, "--metrics (now off)"),
-        (options.index, "--no-index (now an index)"),
+        (options.index, "--index (now off)" if options.keep_blocks else "--no-index (now an index)"),
         (options.keep_blocks, "--keep (now all blocks)"),
     )
     lost = [text for given, text in defaults if given is None]

@@ -29,7 +29,7 @@ LAYERS = {
     "services": (
         "definitions face_values trade_amounts < importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web"
     ),
-    "lab": "application_calls backup_states determinism < workload_chain"
+    "lab": "application_calls backup_states determinism sandbox_calendars < workload_chain"
     " < load sandbox sim scenarios < demo bench < book_replay",
 }
 """Package -> its parts, the lowest first. A part imports only from those before the ``<`` to its left."""

@@ -56,7 +56,7 @@ def init(
         bool | None,
         typer.Option(
             "--index/--no-index",
-            help="Keep a history index, as a node does by default. Statements, reports and the explorer need it.",
+            help="Keep a history index, for statements, reports and the explorer. On unless it joins with --keep.",
         ),
     ] = None,
     member_key: MemberKeyOption = None,
@@ -96,7 +96,7 @@ def init(
         token=place,
         member_token=token_of(module, member_token, excluded) if member_token else None,
         metrics=metrics,
-        index=index is not False,
+        index=index,
     )
     _warn_without_node(card, {"--address": address, "--listen": listen, "--metrics": metrics, "--index": index})
     _show("init", made, as_json, card=str(directory / CARD_FILE))
@@ -181,6 +181,11 @@ def join(
     institution.join(network, settings)
     _warn_without_node(institution.card, {"--from-snapshot": from_snapshot, "--keep": keep is not None})
     if before is not None:
+        config = load_config(institution.node_folder)
+        if before.index and not config.index:
+            echo("a pruned node keeps no index by default; for one, set index and index_keep_days in its config.json")
+        elif keep and config.index and not config.index_keep_days:
+            warn("--keep does not limit the index: set index_keep_days in the node's config.json")
         if from_snapshot and (institution.node_folder / CHAIN_FILE).exists():
             warn(f"--from-snapshot has no effect while {CHAIN_FILE} holds blocks")
         if before.degree not in (0, network.degree):

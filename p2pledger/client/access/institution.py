@@ -58,6 +58,8 @@ if TYPE_CHECKING:
 
 
 NETWORK_JSON: Final = "network.json"
+_DEFAULT_INDEX_FILE: Final = "index-by-default"
+"""Marks, until a node joins its network, that nobody has asked for its index."""
 _INDEX_PORT_OFFSET: Final = 10
 _MAX_PORT: Final = 65_535
 _DEFAULT_LISTEN_ADDRESS: Final = "127.0.0.1:7400"
@@ -88,6 +90,7 @@ class Institution:
         encrypt: bool = False,
         token: Pkcs11Token | None = None,
         member_token: Pkcs11Token | None = None,
+        index: bool | None = False,
         **settings: Any,
     ) -> Institution:
         """Create an institution's directory, which must be new or empty, and generate the keys that ``card`` lacks.
@@ -95,6 +98,7 @@ class Institution:
         ``member_key``: a key file to use instead of a new key. ``settings`` are those of ``ServerConfig``.
         ``encrypt``: the new keys are written under passphrases, from the environment or the terminal.
         ``token``: the new keys are generated in this hardware module; the member key in ``member_token``, if given.
+        ``index``: with None the node keeps one, unless it joins its network as a pruned node.
         """
         node = Keypair.from_seed(os.urandom(32))
         member = KeyFile.load(member_key) if member_key else KeyFile(card.name, Keypair.from_seed(os.urandom(32)))
@@ -117,7 +121,7 @@ class Institution:
             folder, card.name, *host_and_port(listen or card.address or _DEFAULT_LISTEN_ADDRESS), **settings
         )
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator)
-        config = with_fixed_index_port(config).check()
+        config = with_fixed_index_port(replace(config, index=index is not False)).check()
         with build_directory(directory, [member_key]) as built:
             if (member_token := member_token or token) and card.is_member and not member_key:
                 member = KeyFile(card.name, member_token.generate_for(card.name, "member"))
@@ -141,6 +145,8 @@ class Institution:
                 else:
                     write_keypair(folder, node)
                 write_durably(folder / NEVER_VOTED_FILE, b"")
+                if index is None:
+                    write_durably(folder / _DEFAULT_INDEX_FILE, b"")
                 mark_original(folder)
                 made.save_config(replace(config, directory=folder))
             made.save_card()
@@ -330,8 +336,12 @@ class Institution:
             if genesis.profile == "public" and network.degree:
                 seeds = () if has_seat else tuple((one.host, one.port) for one in network.nodes)
                 config = replace(config, seeds=seeds)
+            by_default = self.node_folder / _DEFAULT_INDEX_FILE
+            if config.keep_blocks and not config.index_keep_days and by_default.exists():  # It would fill the disk.
+                config = replace(config, index=False, index_port=0)
             with self.lock_node_directory():
                 self.save_config(config)
+                by_default.unlink(missing_ok=True)
                 Contacts.of(network.nodes, network.height).save(self.node_folder)
                 write_durably(self.node_folder / GENESIS_FILE, genesis.encode())
         for seat in genesis.validators:
