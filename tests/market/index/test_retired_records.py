@@ -263,7 +263,8 @@ def test_http_finds_and_proves_it(market: Retired) -> None:
         assert {"name": "amount", "value": "7.00"} in web.get(f"records/{market.escrow.hex()}", **own)["rows"][0][
             "fields"
         ]
-        assert check_record(web.ask("/api/v1/proofs/records/T-1", **own)[1]).rows[0].table is Table.INSTRUCTIONS
+        proof, known = web.ask("/api/v1/proofs/records/T-1", **own)[1], Consortium.load(market.directory).genesis.hash
+        assert check_record(proof, known).rows[0].table is Table.INSTRUCTIONS
         for path in ("instructions", "records", "proofs/records"):
             web.get(f"{path}/{market.trade.hex()}", 403, **other)
         for text in ("T-1", market.escrow.hex()):
