@@ -142,6 +142,8 @@ async def connect_institution(
             client = other or client
         if client is None:
             raise _connection_error(institution, failures)
+        if own and not member:
+            client.own_node = own[0]
         if not node:
             client.discover_endpoints = known.discover_from
             if not card.has_node:  # Otherwise its node keeps the list.

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
 from typing import Final, TypeVar
 
 import trio
 
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.engine.rpc.failover import Failover
+from p2pledger.engine.rpc.connection import Endpoint, RequestFailed
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, SILENCE_TIMEOUT_S, Failover
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from p2pledger.primitives.responses.queries import (
     AssetsAnswer,
     BatchAnswer,
@@ -51,6 +56,53 @@ class NodeQueries(Failover):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._view_lock = trio.Lock()
+        self.own_node: Endpoint | None = None
+        """The institution's node, if the client has that node's key there, and so reads everything."""
+        self._own_session: Failover | None = None
+        self._own_session_lock = trio.Lock()
+        self._own_session_due_s = -inf
+
+    @property
+    def _has_left_own_node(self) -> bool:
+        return self.own_node is not None and self.own_node.node_key != self.node.node_key
+
+    async def reaches_own_node(self) -> bool:
+        """Return whether the client has a session with ``own_node``, or can open one."""
+        return await self._open_own_session() is not None if self._has_left_own_node else not self._is_lost
+
+    async def _open_own_session(self) -> Failover | None:
+        """Return a second session, with ``own_node``; None if that node is away or not current."""
+        assert self.own_node is not None
+        async with self._own_session_lock:
+            if self._own_session is not None and not self._own_session._is_lost:
+                return self._own_session
+            self._own_session, began_s = None, trio.current_time()
+            if began_s < self._own_session_due_s:
+                return None
+            with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+                session = await self.open_secondary(Failover, self.own_node)
+                try:
+                    if (await session.standing()).mark is None:
+                        self._own_session = session
+                finally:
+                    if self._own_session is None:
+                        session.end_node_session()
+            if self._own_session is None:  # A silent node may take a quarter of the caller's time.
+                self._own_session_due_s = began_s + 4 * (trio.current_time() - began_s)
+            return self._own_session
+
+    async def _read(self, kind: str, arguments: tuple[Value, ...]) -> Answer | MarkedAnswer:
+        """Like ``Failover._read``. If another node shows the institution too little, ask its own node."""
+        answer = await super()._read(kind, arguments)
+        is_refused = answer.code == "not_entitled" and kind in CURRENT_STATE_QUERIES and self._has_left_own_node
+        if is_refused and (own := await self._open_own_session()) is not None:
+            own.seen_height = self.seen_height
+            with trio.move_on_after(FAILOVER_TIMEOUT_S), suppress(P2PLedgerError):
+                answer = await own._read(kind, arguments)
+                self.seen_height = max(self.seen_height, own.seen_height)
+                return answer
+            own.end_node_session()
+        return answer
 
     @checks_arguments
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
@@ -61,7 +113,10 @@ class NodeQueries(Failover):
         self.check_loop()
         answer = await self._read(kind, arguments)
         if answer.code:
-            raise request_error(kind, answer.code, answer.result)
+            error = request_error(kind, answer.code, answer.result)
+            if error.code == "not_entitled" and self._has_left_own_node:
+                error.hint = "Your own node, where you read everything, has not answered. See: p2pledger node status"
+            raise error
         return answer.result
 
     async def _query_and_decode(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:

@@ -19,6 +19,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.application_past import PastStates
 from p2pledger.client.api.code.application_results import ApplicationEvent, event_names, event_of
 from p2pledger.client.api.reading.index import TOO_FEW_INDEXES
+from p2pledger.client.api.reading.own_node_wait import OwnNodeWait
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
@@ -56,6 +57,7 @@ class ApplicationEvents:
         """The height of the past state that is being read, if any."""
         self._node_height, self._times_restored = 0, client.times_restored
         self._is_cursor_checked = False
+        self._own_node_wait = OwnNodeWait(client, is_endless=until is None)
         self._unread = deque[ApplicationEvent]()
         self.stale: Staleness | None = None
         """Set while the stream has no current node. An absence of events then proves nothing."""
@@ -86,6 +88,7 @@ class ApplicationEvents:
                     what, hint="Read the state with a query, and go on from there", code="foreign_cursor"
                 )
             self._set_staleness(None)
+            self._own_node_wait.note_page()
             numbers = [self._after, *(line.number for line in page.lines)]
             has_gap = not self._names and len(page.lines) != page.through - self._after
             if has_gap or numbers != sorted(set(numbers)) or page.through < numbers[-1]:
@@ -153,7 +156,8 @@ class ApplicationEvents:
     async def _outwait(self, error: P2PLedgerError) -> None:
         """Pause after a failure that passes, and raise any other."""
         self._past.close()
-        if self._client.is_closed or (isinstance(error, RequestFailed) and error.code not in _PASSING_CODES):
+        is_refusal = isinstance(error, RequestFailed) and error.code not in _PASSING_CODES
+        if self._client.is_closed or (is_refusal and not await self._own_node_wait.is_passing(error)):
             raise error
         unreachable = Staleness(self._client.node.name, "unreachable", self._node_height)
         self._set_staleness(error.mark if isinstance(error, StaleAnswer) else unreachable)

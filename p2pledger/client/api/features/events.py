@@ -27,6 +27,7 @@ import trio
 
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.reading.index import IndexClient, connect_index
+from p2pledger.client.api.reading.own_node_wait import OwnNodeWait
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.reading.stream_start import StreamStart
 from p2pledger.engine.network.transport.opening import CannotConnect
@@ -214,6 +215,7 @@ class Stream(Generic[_EventT]):
         """The name and decimals of each asset."""
         self._buffered_events: list[_EventT] = []
         self._is_key_refused = False
+        self._own_node_wait = OwnNodeWait(client, is_endless=until is None)
         self.stale: Staleness | None = None
         """Set while the stream has no current node. An absence of events then proves nothing."""
 
@@ -245,7 +247,7 @@ class Stream(Generic[_EventT]):
                 if error.code == "stranger":
                     await self._wait_for_key(error)
                     continue
-                if isinstance(error, RequestFailed):
+                if isinstance(error, RequestFailed) and not await self._own_node_wait.is_passing(error):
                     raise
                 if isinstance(error, StaleAnswer):
                     if not self._has_names:
@@ -254,6 +256,7 @@ class Stream(Generic[_EventT]):
                 await self._on_connection_lost()
                 continue
             self._is_key_refused = False
+            self._own_node_wait.note_page()
             is_stuck, self._position = answer.next == self._position, answer.next
             if isinstance(self._until, int):
                 events = [event for event in events if event.height <= self._until]

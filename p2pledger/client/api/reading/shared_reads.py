@@ -126,6 +126,8 @@ class SharedReads(Queries, ReadBarriers):
                     continue
                 if answered is None or (mark is not None and not is_stale_allowed()):
                     answered = await self._read_unbatched(*query)
+                elif answered.code == "not_entitled" and self._has_left_own_node:
+                    answered = await self._read_unbatched(*query)  # Only a query of its own is passed to that node.
                 elif mark is not None:
                     accept_stale(mark)
                 known[key] = answered
