@@ -199,7 +199,7 @@ def test_keys_are_strict_and_commands_pay_whole_units(tmp_path, p2pledger_proces
         assert raised.value.code == "name_reused"
         words = "application", "call", "look", "--by", "broker-1", "--pay", "CNY@ICBC=6", "--json", "-d", tmp_path
         rejection = json.loads(p2pledger_process(*words).data)["rejection"]
-        assert rejection == {"reason": "overpaid", "detail": "600 CNY@ICBC not accepted"}
+        assert rejection == {"reason": "overpaid", "detail": "6.00 CNY@ICBC not accepted"}
 
 
 FAILING = """

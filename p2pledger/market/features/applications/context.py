@@ -54,6 +54,7 @@ from p2pledger.primitives.market.applications import (
     CallApplication,
 )
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.text.amounts import decimal_text
 
 ROW_STEPS: Final = 100
 """The steps of a row, an event or a wake-up, and of each KiB in it."""
@@ -324,7 +325,12 @@ class Context:
             raise ValueError("a payment must be an integer from 0 to 2^63 - 1")
         left = self._unaccepted.get(identifier := _asset_id(asset), 0)
         if left < units:
-            raise Reject("underpaid", f"{units - left} more {asset} needed")
+            try:
+                missing = payment_text(self._books, self._block, identifier, units - left)
+            except Exception as error:
+                _note(self._meter, error)
+                raise
+            raise Reject("underpaid", f"{missing} more {asset} needed")
         self._unaccepted[identifier] = left - units
 
     @ledger_entry
@@ -491,6 +497,12 @@ def unaccepted_payment(context: Context) -> tuple[bytes, int] | None:
         if units:
             return asset, units
     return None
+
+
+def payment_text(books: Books, block: BlockContext, asset: bytes, units: int) -> str:
+    """Return an amount for a refusal, as a caller writes it. Rules version 9 stores the smallest units."""
+    row = books.asset(asset) if block.has(Gate.METERED_APPLICATIONS) else None
+    return decimal_text(units, 0 if row is None else row.decimals)
 
 
 def move_payment(

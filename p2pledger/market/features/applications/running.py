@@ -19,7 +19,12 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM, Fault
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow, is_migrating, require_application
-from p2pledger.market.features.applications.context import create_context, encode_result, unaccepted_payment
+from p2pledger.market.features.applications.context import (
+    create_context,
+    encode_result,
+    payment_text,
+    unaccepted_payment,
+)
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.annotations import Dialect
 from p2pledger.primitives.applications.code import ApplicationCode, find_code
@@ -132,7 +137,8 @@ def run(
         refusal = MethodFailed(summary, message, f"{summary}: {message}")
     if refusal is None and payments and (excess := unaccepted_payment(context)):
         asset, units = excess
-        refusal = Refused(Reason.APPLICATION_REJECTED, f"overpaid: {units} {asset_text(asset)} not accepted")
+        amount = payment_text(books, block, asset, units)
+        refusal = Refused(Reason.APPLICATION_REJECTED, f"overpaid: {amount} {asset_text(asset)} not accepted")
     outcome = "ok" if refusal is None else "failed" if isinstance(refusal, MethodFailed) else "rejected"
     block.application_usage.add_run(method.line.name, outcome, meter.spent, read_clock_ns() - began_ns)
     if refusal is None:
