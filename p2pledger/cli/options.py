@@ -169,11 +169,12 @@ def _options_of(group: type) -> dict[str, inspect.Parameter]:
     }
 
 
-def parse_units(words: Sequence[str], option: str) -> dict[str, int]:
-    """Return the units by asset of a repeatable option ASSET=UNITS. Raises InvalidInput."""
+def parse_holdings(words: Sequence[str], option: str) -> dict[str, int | str]:
+    """Return the amounts of a repeatable option ASSET=AMOUNT. One with a point stays a text. Raises InvalidInput."""
     from p2pledger.primitives.errors import InvalidInput
 
     given = dict(word.rpartition("=")[::2] for word in words)
-    if len(given) < len(words) or not all(a and units.isdecimal() and len(units) < 20 for a, units in given.items()):
-        raise InvalidInput(f"write {option} once for each asset, as ASSET=UNITS, such as EUR@BANK=100", code="usage")
-    return {asset: int(units) for asset, units in given.items()}
+    digits = [amount.replace(".", "", 1) for amount in given.values()]
+    if len(given) < len(words) or "" in given or not all(each.isdecimal() and len(each) < 20 for each in digits):
+        raise InvalidInput(f"write {option} once for each asset, as ASSET=AMOUNT, such as EUR@BANK=100", code="usage")
+    return {asset: amount if "." in amount else int(amount) for asset, amount in given.items()}

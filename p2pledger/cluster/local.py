@@ -59,12 +59,14 @@ from p2pledger.cluster.node import Node
 from p2pledger.cluster.nodes import HOST, Nodes
 from p2pledger.cluster.opening import (
     AssetPlan,
+    Holding,
     admit_transactions,
     carry_out,
     define_transactions,
     issue_transactions,
     keepers_of_holdings,
-    plain_assets,
+    plan_holding,
+    plan_members,
     sample_assets,
     sample_holdings,
 )
@@ -137,9 +139,9 @@ class Cluster:
     ``overrides``: genesis parameters by name, such as ``{"block_interval_ms": 40}``.
     ``name``: the name of a new network in its genesis.
     ``start``: the date (00:00 UTC) or time at which a new ledger's clocks start, in the past or the future.
-    ``members``: further members, as ``MemberPlan`` or by name alone.
-    ``holdings``: the units that each of the ``members`` of a new ledger gets, such as ``{"EUR@BANK": 100}``. These
-    assets have no decimals. A member named like the register issues them.
+    ``members``: further members, as ``MemberPlan``, by name alone, or with their roles as ``{"Farm": ["issuer"]}``.
+    ``holdings``: the units that each of the ``members`` of a new ledger gets, such as ``{"EUR@BANK": 100}``. An
+    asset has no decimals, unless its amount is a text such as ``"100.00"``. A member named like the register issues it.
     ``application``: a Python class that the validators run, as "FILE:CLASS" or the class. The validators are then
     node-1 and so on, and the default members alice and bob. There is no sample market unless ``brokers`` is given.
     ``callers``: who may call the application: members (the default) or anyone.
@@ -155,7 +157,7 @@ class Cluster:
         seed: int | None = None,
         directory: str | Path | None = None,
         brokers: int = _DEFAULT_BROKERS,
-        members: Sequence[MemberPlan | str] = (),
+        members: Sequence[MemberPlan | str] | Mapping[str, Sequence[str]] = (),
         parameters: Parameters | None = None,
         profile: str = "",
         engine: str = "",
@@ -172,7 +174,7 @@ class Cluster:
         start: str | date | None = None,
         application: ApplicationSource | None = None,
         callers: str = "",
-        holdings: Mapping[str, int] | None = None,
+        holdings: Mapping[str, Holding] | None = None,
         snapshot_every: int | None = None,
     ) -> None:
         self._snapshot_every = None if snapshot_every is None else convert_integer(snapshot_every)
@@ -187,7 +189,7 @@ class Cluster:
         if isinstance(members, str):
             raise InvalidInput("members must be a list", code="usage")
         self._has_market = self._code is None or (brokers is not _DEFAULT_BROKERS and brokers > 0)
-        self._holdings = {asset: convert_integer(units) for asset, units in dict(holdings or {}).items()}
+        self._holdings = dict(holdings or {})
         if self._holdings and self._has_market and not members:
             raise InvalidInput("holdings are for the given members, and there are none", code="usage")
         self._start_ms = None if start is None else start_ms(start)
@@ -196,7 +198,7 @@ class Cluster:
         self._seed: int | None = convert_integer(seed)
         self._given_directory = None if directory is None else Path(directory)
         self._brokers: int = convert_integer(brokers)
-        self._members = tuple(MemberPlan(each, ("broker",)) if isinstance(each, str) else each for each in members)
+        self._members = plan_members(members)
         self._parameters = parameters
         self._overrides = {name: convert_integer(value) for name, value in dict(overrides or {}).items()}
         self._profile = profile
@@ -376,10 +378,11 @@ class Cluster:
                 timeout_s = 60.0 + 3 * finality_s(self.genesis.engine, self.genesis.parameters)
                 has_samples = self._opening and self._has_market
                 plans = [*sample_assets()] if has_samples else []
-                plans += plain_assets(sorted(self._holdings.keys() - {plan.asset for plan in plans}))
                 holdings = sample_holdings(self.consortium) if has_samples else {}
-                for plan in self._members:
-                    holdings |= {(asset, plan.name): units for asset, units in self._holdings.items()}
+                for asset, holding in sorted(self._holdings.items()):
+                    plan, units = plan_holding(asset, holding, plans)
+                    plans += [plan] * (plan not in plans)
+                    holdings |= {(asset, member.name): units for member in self._members}
                 await self.open_ledger(plans, holdings, timeout_s=timeout_s)
             except P2PLedgerError as error:
                 failure = error

@@ -8,22 +8,28 @@ depositories may link them. Many operations go into one transaction.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from decimal import Decimal
 from hashlib import sha256
 from itertools import islice, permutations
-from typing import Final
+from typing import Final, TypeAlias
 
 from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction
+from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import AssetKind, asset_id, register_code, suggest_name
 from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.schema.schemas import Operation
+from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 
+Holding: TypeAlias = int | str | Decimal
+"""Smallest units, or an amount such as "100.00", whose digits also give a new asset its decimals."""
+_MAX_DECIMALS: Final = 18
 _ISIN_CHARACTERS: Final = 12
 """The length of an ISIN, which distinguishes a security's name from a money's."""
 _OPERATION_BYTES: Final = 200
@@ -85,15 +91,42 @@ def plain_assets(assets: Iterable[str]) -> list[AssetPlan]:
     ]
 
 
-def keepers_of_holdings(holdings: Mapping[str, int], kept: Collection[str]) -> list[MemberPlan]:
+def plan_members(members: Iterable[MemberPlan | str] | Mapping[str, Sequence[str]]) -> tuple[MemberPlan, ...]:
+    """Return the plans of members that are given as plans, as names of brokers, or as roles by name."""
+    if not isinstance(members, Mapping):
+        return tuple(each if isinstance(each, MemberPlan) else MemberPlan(each, ("broker",)) for each in members)
+    for name, roles in members.items():
+        if isinstance(roles, str) or not isinstance(roles, Iterable):
+            raise InvalidInput(f"the roles of {name!r:.80} must be a list, such as ['broker']", code="usage")
+    return tuple(MemberPlan(name, tuple(roles)) for name, roles in members.items())
+
+
+def plan_holding(asset: str, holding: Holding, known: Iterable[AssetPlan] = ()) -> tuple[AssetPlan, int]:
+    """Return the asset's plan, from ``known`` if it is there, and the smallest units. Raises InvalidInput."""
+    asset_id(asset)
+    plan = next((each for each in known if each.asset == asset), None)
+    if not isinstance(holding, str | Decimal):
+        units = convert_integer(holding)
+        if type(units) is not int or not 0 <= units < 2**64:
+            what = f"the holding of {asset} must be an integer from 0 to 2^64 - 1, or a text such as '100.00'"
+            raise InvalidInput(f"{what}, not {holding!r:.80}", code="bad_amount")
+        return plan or plain_assets([asset])[0], units
+    text = number_text(holding)
+    if (decimals := len(text.strip().partition(".")[2])) > _MAX_DECIMALS:
+        raise InvalidInput(f"the holding of {asset} has more than {_MAX_DECIMALS} decimals", code="bad_amount")
+    plan = plan or replace(plain_assets([asset])[0], decimals=decimals)
+    return plan, parse_amount(text, plan.decimals, asset)
+
+
+def keepers_of_holdings(holdings: Mapping[str, Holding], kept: Collection[str]) -> list[MemberPlan]:
     """Return a member for each register of these assets that is not ``kept`` yet, named by its code.
 
     Raises InvalidInput for an invalid asset or amount.
     """
-    for asset, units in holdings.items():
-        asset_id(asset)
-        if type(units) is not int or not 0 < units < 2**63:
-            raise InvalidInput(f"the holding of {asset} must be a positive integer, not {units!r}", code="bad_amount")
+    for asset, holding in holdings.items():
+        if not 0 < plan_holding(asset, holding)[1] < 2**63:
+            what = f"the holding of {asset} must be from 1 to 2^63 - 1 smallest units, not {holding!r}"
+            raise InvalidInput(what, code="bad_amount")
     codes = sorted({asset.partition("@")[2] for asset in holdings} - set(kept))
     return [MemberPlan(code, ("bank", "depository", "issuer"), code) for code in codes]
 

@@ -21,7 +21,7 @@ from p2pledger.cli.options import (
     ProfileEngineOption,
     ProfileOption,
     ReadyFdOption,
-    parse_units,
+    parse_holdings,
 )
 from p2pledger.cli.output import command, echo, emit, list_command, print_rows, wants_csv
 from p2pledger.cli.shared.overrides import SetOption, read_overrides
@@ -107,7 +107,11 @@ def up(
     ] = None,
     holdings: Annotated[
         list[str] | None,
-        typer.Option("--holding", metavar="ASSET=UNITS", help="Issue whole units to each --member; repeatable."),
+        typer.Option(
+            "--holding",
+            metavar="ASSET=AMOUNT",
+            help="Issue this to each --member; 100.00 gives the asset two decimals. Repeatable.",
+        ),
     ] = None,
 ) -> None:
     """Start a cluster, or resume the one in the directory. Ctrl-C stops it cleanly.
@@ -218,7 +222,7 @@ class _Plan:
             "application": read_application(self.application) if self.application else None,
             "callers": self.callers,
             "members": self.members,
-            "holdings": parse_units(self.holdings, "--holding"),
+            "holdings": parse_holdings(self.holdings, "--holding"),
         }
         if not self.scenario:
             return requested

@@ -172,6 +172,8 @@ def token(
 ) -> None:
     """Create a token for a node's HTTP API. The token grants the member's read access, and cannot sign.
 
+    In a closed network, --as 'node NAME' signs with your node's key, and so reads everything at that node.
+
     \b
     Example: p2pledger node web token --as broker-1
     """

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import date
 from pathlib import Path
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.cluster.opening import Holding
 from p2pledger.engine.directory.applications import ApplicationSource
 from p2pledger.primitives.chain.parameters import Parameters
 
@@ -16,7 +17,7 @@ class ClusterOptions(TypedDict, total=False):
 
     validators: int | Sequence[str] | None
     brokers: int
-    members: Sequence[MemberPlan | str]
+    members: Sequence[MemberPlan | str] | Mapping[str, Sequence[str]]
     parameters: Parameters | None
     profile: str
     engine: str
@@ -32,5 +33,5 @@ class ClusterOptions(TypedDict, total=False):
     start: str | date | None
     application: ApplicationSource | None
     callers: str
-    holdings: Mapping[str, int] | None
+    holdings: Mapping[str, Holding] | None
     snapshot_every: int | None

@@ -10,6 +10,7 @@ import pytest
 
 from tests.cli.commands import environment
 from tests.cluster.institutions.market import KEEPER, Market, issue_cash
+from tests.market.features.applications.files import CACHED, write
 from tests.services.web.conftest import Web
 
 
@@ -45,3 +46,17 @@ def test_an_open_network_needs_a_token_which_only_a_terminal_gets(market: Market
     with explorer(market.home / "A", os.pipe) as (web, printed):
         assert "node web token" in printed
         assert "#token" not in printed
+
+
+@pytest.mark.slow
+def test_only_the_token_of_the_node_reads_everything_in_a_closed_network(market: Market) -> None:
+    market.init("A", *KEEPER, "--index")
+    market.found(["A"], "--application", application := write(market.home / "app.py", CACHED), "--accept-risk")
+    market.at("A", "application", "install", application)
+    market.start("A")
+    market.healthy("A")
+    with explorer(market.home / "A", os.pipe) as (web, _):
+        for who, status in ("A", 403), ("node A", 200):
+            token = market.at("A", "node", "web", "token", "--as", who)["token"]
+            for path in "application/events", "application/store":
+                web.get(path, status, Authorization=f"Bearer {token}")

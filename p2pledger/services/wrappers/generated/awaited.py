@@ -114,15 +114,18 @@ class WrappedClient:
         counters = cast("Client", None).counters
         genesis = cast("Client", None).genesis
         node = cast("Client", None).node
+        own_node = cast("Client", None).own_node
         unfinished = cast("Client", None).unfinished
     else:
         counters = forward("counters")
         genesis = forward("genesis")
         node = forward("node")
+        own_node = forward("own_node")
         unfinished = forward("unfinished")
     wait_closed = awaited(Client.wait_closed)
     reconnect = awaited(Client.reconnect)
     standing = awaited(Client.standing)
+    reaches_own_node = awaited(Client.reaches_own_node)
     query = awaited(Client.query)
     status = awaited(Client.status)
     final_height = awaited(Client.final_height)
@@ -260,14 +263,17 @@ class WrappedEarlier:
         genesis = cast("Earlier", None).genesis
         node = cast("Earlier", None).node
         of = cast("Earlier", None).of
+        own_node = cast("Earlier", None).own_node
     else:
         counters = forward("counters")
         genesis = forward("genesis")
         node = forward("node")
         of = forward("of")
+        own_node = forward("own_node")
     wait_closed = awaited(Earlier.wait_closed)
     reconnect = awaited(Earlier.reconnect)
     standing = awaited(Earlier.standing)
+    reaches_own_node = awaited(Earlier.reaches_own_node)
     query = awaited(Earlier.query)
     status = awaited(Earlier.status)
     final_height = awaited(Earlier.final_height)

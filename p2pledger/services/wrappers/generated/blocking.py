@@ -114,15 +114,18 @@ class WrappedClient:
         counters = cast("Client", None).counters
         genesis = cast("Client", None).genesis
         node = cast("Client", None).node
+        own_node = cast("Client", None).own_node
         unfinished = cast("Client", None).unfinished
     else:
         counters = forward("counters")
         genesis = forward("genesis")
         node = forward("node")
+        own_node = forward("own_node")
         unfinished = forward("unfinished")
     wait_closed = blocking(Client.wait_closed)
     reconnect = blocking(Client.reconnect)
     standing = blocking(Client.standing)
+    reaches_own_node = blocking(Client.reaches_own_node)
     query = blocking(Client.query)
     status = blocking(Client.status)
     final_height = blocking(Client.final_height)
@@ -260,14 +263,17 @@ class WrappedEarlier:
         genesis = cast("Earlier", None).genesis
         node = cast("Earlier", None).node
         of = cast("Earlier", None).of
+        own_node = cast("Earlier", None).own_node
     else:
         counters = forward("counters")
         genesis = forward("genesis")
         node = forward("node")
         of = forward("of")
+        own_node = forward("own_node")
     wait_closed = blocking(Earlier.wait_closed)
     reconnect = blocking(Earlier.reconnect)
     standing = blocking(Earlier.standing)
+    reaches_own_node = blocking(Earlier.reaches_own_node)
     query = blocking(Earlier.query)
     status = blocking(Earlier.status)
     final_height = blocking(Earlier.final_height)
