@@ -71,6 +71,8 @@ move incoming units on, so it follows all guards that count them. The debt guard
 """
 
 _COUNTING_GUARDS: Final = tuple(guard for guard in GUARDS if isinstance(guard, HolderGuard))
+_CHANGING_SUPPLY: Final = frozenset({Cause.CREATION, Cause.DESTRUCTION})
+_AGREED_EARLIER: Final = frozenset({Cause.SETTLEMENT, Cause.RETURN, Cause.REDEMPTION})
 _CLOSED: Final = int(AssetFlag.CLOSED)
 
 SUPPLY_GUARDS: Final[tuple[SupplyGuard, ...]] = (IssueGuard(), MONEY_SUPPLY_GUARD, AuthorisedGuard())
@@ -131,11 +133,11 @@ def _move(books: Books, block: BlockContext, movement: Movement, known: tuple[Gu
         require_no_overflow(books.holding(asset, target).total, amount)
 
     # The guards see the books as they were before the movement.
-    if may_refuse and movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
+    if may_refuse and movement.cause in _CHANGING_SUPPLY:
         for supply_guard in SUPPLY_GUARDS:
             if _exists(supply_guard, block):
                 supply_guard.validate(books, block, movement)
-    requested = _asked(guards, movement.cause) if may_refuse else []
+    requested = _asked(guards, movement.cause) if may_refuse and guards else []
     if source is not None:
         for guard in requested:
             guard.leaving(books, block, movement)
@@ -183,7 +185,7 @@ def require_movable(books: Books, block: BlockContext, movement: Movement, *, ha
     The asset must not be frozen for all holders. Encumbered units that a regulatory order waits for serve only a claim
     that is older than the order (``has_prior_right``).
     """
-    if movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
+    if movement.cause in _CHANGING_SUPPLY:
         for supply_guard in SUPPLY_GUARDS:
             if _exists(supply_guard, block):
                 supply_guard.validate(books, block, movement)
@@ -236,7 +238,7 @@ def _asked(guards: list[Guard], cause: Cause) -> list[Guard]:
     """Return the notified guards that may also refuse a movement with this cause (see ``holdings/movement.py``)."""
     if cause is Cause.ORDER:
         return []
-    if cause is Cause.SETTLEMENT or cause is Cause.RETURN or cause is Cause.REDEMPTION:
+    if cause in _AGREED_EARLIER:
         return [
             guard
             for guard in guards

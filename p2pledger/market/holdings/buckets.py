@@ -161,11 +161,11 @@ def require_in(books: Books, asset: bytes, account: bytes, spot: Spot, amount: i
 
 def take_from(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> None:
     """Take units out of a spot, or refuse with an ``insufficient_*`` reason if it has too few."""
-    present = require_in(books, asset, account, spot, amount)
     holding = books.holding(asset, account)
-    if spot.bucket is Bucket.FREE:
+    if spot.bucket is Bucket.FREE and holding.free >= amount:
         books.put_holding(asset, account, Holding(holding.free - amount, holding.locked))
         return
+    present = require_in(books, asset, account, spot, amount)
     books.put_holding(asset, account, Holding(holding.free, holding.locked - amount))
     _write(books, asset, account, spot, present - amount)
 
