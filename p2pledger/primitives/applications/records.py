@@ -45,13 +45,13 @@ def is_record_class(kind: type) -> bool:
 
 
 def fields_of_record(value: Any) -> dict[str, Any] | None:
-    """Return the fields of a dataclass or a model, or None for any other value."""
+    """Return the fields of a dataclass, a model or a named tuple, or None for any other value."""
     kind = type(value)
     if hasattr(kind, "__dataclass_fields__"):
         return {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
     if _is_model(kind):
         return {name: getattr(value, name) for name in kind.model_fields} | (value.model_extra or {})
-    return None
+    return dict(zip(value._fields, value, strict=True)) if _is_named_tuple(kind) else None
 
 
 def read_record_class(kind: Any) -> RecordClass:

@@ -353,8 +353,6 @@ class Record(ValueType):
         """Return the fields of a dict or of another class's record, if their names are right."""
         if self._class is not None and not isinstance(value, self._class):
             raise TypeMismatch(f"must be a {self.name}, not a {type(value).__name__}")
-        if isinstance(value, tuple) and hasattr(value, "_fields"):
-            value = dict(zip(value._fields, value, strict=True))
         if (given := value if isinstance(value, dict) else fields_of_record(value)) is None:
             raise TypeMismatch
         for name in given:

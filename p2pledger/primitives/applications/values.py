@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import msgpack
 
-from p2pledger.primitives.applications.metering.meter import Meter
+from p2pledger.primitives.applications.metering.meter import Meter, active_meter
 from p2pledger.primitives.applications.read_only import ReadOnlyDict, ReadOnlyList
 from p2pledger.primitives.applications.records import fields_of_record
 from p2pledger.primitives.applications.scalars import (
@@ -164,8 +164,17 @@ def decode_value(data: bytes, *, is_basic: bool = False) -> Any:
 
 
 def decode_stored(data: bytes) -> Any:
-    """Return a value of the store, with read-only dicts and lists."""
-    return msgpack.unpackb(data, ext_hook=_decode_extension, object_hook=ReadOnlyDict, list_hook=ReadOnlyList)
+    """Return a value of the store, with read-only dicts and lists. A metered run pays for the conversions."""
+    return msgpack.unpackb(data, ext_hook=_decode_and_pay, object_hook=ReadOnlyDict, list_hook=ReadOnlyList)
+
+
+def _decode_and_pay(code: int, data: bytes) -> object:
+    """The price of a row's bytes covers its accounts, but not scalars that may take only four bytes."""
+    if code == _ACCOUNT:
+        return bytes.__new__(Account, data)
+    if (meter := active_meter()) is not None:
+        meter.spend(CONVERSION_STEPS)
+    return _decode_extension(code, data)
 
 
 def _decode_account(code: int, data: bytes) -> Account:

@@ -406,3 +406,46 @@ def test_a_proxy_refuses_what_is_no_call(silo):
     assert (result.value, result.outcome.height) == (LOT, silo.height)
     with pytest.raises(P2PLedgerError, match="has succeeded, but its result does not fit"):
         Silo.lodge.prepare(LOT).decode({"serial": "L1"})
+
+
+BERTHS = """
+from typing import NamedTuple
+
+class Berth(NamedTuple):
+    pier: str
+    metres: int
+
+BERTHS = Table[int, Berth]("berth")
+
+class App(Application):
+    @transaction
+    def moor(self, ctx: Context) -> Any:
+        ctx.store["berth", 1] = Berth("north", 40)
+        BERTHS.put(ctx, 2, Berth("north", 40))
+        ctx.emit("moored", at=BERTHS.get(ctx, 1))
+        return [ctx.store["berth", 1], ctx.store["berth", 2], BERTHS.get(ctx, 1)]
+"""
+
+
+def test_a_named_tuple_is_the_same_record_in_the_store_a_table_and_an_event(start):
+    sandbox, plain = start(BERTHS), {"pier": "north", "metres": 40}
+    assert sandbox.call("moor", by="alice").value == [plain] * 3
+    assert sandbox.application_events()[0].fields == {"at": plain}
+
+
+PRICES = """
+class App(Application):
+    @transaction
+    def keep(self, ctx: Context, prices: list[Decimal]) -> None:
+        ctx.store["prices"] = prices
+
+    @transaction
+    def count(self, ctx: Context) -> int:
+        return len(ctx.store["prices"])
+"""
+
+
+def test_reading_a_row_pays_for_each_of_its_decimals(start):
+    sandbox = start(PRICES)
+    sandbox.call("keep", by="alice", prices=[7] * 3_000)
+    assert 30_000 < sandbox.simulate_call("count", by="alice").steps < 33_000
