@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from p2pledger.primitives.schema.schemas import Operation
 
 _SEPARATOR: Final = "+"
+_MAX_SEARCHED_EVENTS: Final = 50_000
+"""Half of those that a node keeps, so that new events do not displace them during the search."""
 _T = TypeVar("_T")
 _Method = Annotated[str, typer.Argument(metavar="METHOD", help="The method's name.")]
 _Arguments = Annotated[
@@ -198,16 +200,15 @@ def events(
 
     async def work(ledger: Ledger) -> None:
         newest = (await ledger.application()).last_event
-        start = max(0, newest - limit * (not follow)) if after is None else after
-        stream = ledger.follow_application_events(after=start, names=names or (), until=None if follow else "now")
-        lines = []
-        async for event in stream:
-            if follow:
+        if follow:
+            start = newest if after is None else after
+            async for event in ledger.follow_application_events(after=start, names=names or ()):
                 emit("p2pledger.application.event/1", _plain_event(event))
-                continue
-            lines.append(event)
-            if len(lines) == limit:
-                break
+            return
+        if after is None:
+            lines = await _newest_events(ledger, newest, names or (), limit)
+        else:
+            lines = await _events_after(ledger, after, names or (), limit)
         if query.as_json:
             last = max([newest, *(each.number for each in lines)])
             emit("p2pledger.application.events/1", {"events": list(map(_plain_event, lines)), "last_event": last})
@@ -223,6 +224,27 @@ def events(
         )
 
     with_ledger(query.directory, query.node, query.reader, work)
+
+
+async def _events_after(ledger: Ledger, after: int, names: Sequence[str], limit: int) -> list[ApplicationEvent]:
+    stream = ledger.follow_application_events(after=after, names=names, until="now")
+    lines: list[ApplicationEvent] = []
+    while len(lines) < limit and (page := await stream.page()):
+        lines += page
+    return lines[:limit]
+
+
+async def _newest_events(ledger: Ledger, newest: int, names: Sequence[str], limit: int) -> list[ApplicationEvent]:
+    """Search ever longer ranges backwards, since a name may be rare."""
+    oldest, until, count = max(0, newest - _MAX_SEARCHED_EVENTS), newest, limit
+    lines: list[ApplicationEvent] = []
+    while len(lines) < limit and until > oldest:
+        after = max(oldest, until - count)
+        lines[:0] = [each async for each in ledger.follow_application_events(after=after, names=names, until=until)]
+        until, count = after, 2 * count
+    if len(lines) < limit and oldest:
+        echo(f"searched the newest {_MAX_SEARCHED_EVENTS:,} events; give --after for earlier ones")
+    return lines[-limit:]
 
 
 def with_ledger(directory: Path, node: str, member: str, work: Callable[[Ledger], Awaitable[_T]]) -> _T:
