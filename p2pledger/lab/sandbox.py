@@ -338,7 +338,7 @@ class Sandbox(Chain):
                 if fault.reference == outcome.id:
                     refusal.why = f"{outcome.rule}\n{fault.summary}\n{fault.traceback}".lstrip()
             raise refusal
-        values = self._view("application_results", self.height, outcome.id, 0).values or (b"",)
+        values = self._view("application_results", self.height, outcome.id, 0, b"").values or (b"",)
         return CallResult(decode_values(list(map(decode_result, values)), calls), outcome)
 
     def simulate_call(

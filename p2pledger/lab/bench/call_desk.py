@@ -18,7 +18,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.code.application_results import refusal_of
-from p2pledger.client.api.code.applications import fetch_call_value
+from p2pledger.client.api.code.call_values import fetch_call_value
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.lab.application_calls import DrawnCall, Workload
@@ -30,6 +30,7 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.chain.messages import Settled
 from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 
@@ -80,7 +81,7 @@ class CallDesk(RequestDesk):
         async def answer_all() -> None:
             async for call, outcome in receiver:
                 try:
-                    result = await self._result_of(outcome)
+                    result = await self._result_of(call, outcome)
                 except UNREACHABLE:  # Its flow is abandoned, and the load goes on.
                     continue
                 self._workload.answer(call, result)
@@ -117,10 +118,14 @@ class CallDesk(RequestDesk):
                 await self._ledger.client.execute_intents(intents, _SETUP_TIMEOUT_S)
                 for call, intent in zip(group, intents, strict=True):
                     assert intent.outcome is not None
-                    self._workload.answer(call, await self._result_of(intent.outcome))
+                    self._workload.answer(call, await self._result_of(call, intent.outcome))
             calls = self._workload.take_ready()
 
-    async def _result_of(self, outcome: Outcome) -> object:
+    async def _result_of(self, call: DrawnCall, outcome: Outcome) -> object:
         if not outcome.ok:
             return refusal_of(outcome)
-        return await fetch_call_value(self._ledger.client, outcome, is_keyed=False)
+
+        async def find_keys() -> list[Keypair]:
+            return self._keys[call.operation.by]
+
+        return await fetch_call_value(self._ledger.client, outcome, find_keys, is_keyed=False)

@@ -14,11 +14,10 @@ from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.execution.transition import try_transaction_with_books
 from p2pledger.market.features.applications.access import authorise_run
 from p2pledger.market.features.applications.events import last_event, read_events
-from p2pledger.market.features.applications.rules import read_results
-from p2pledger.market.features.applications.trial_runs import run_trial
+from p2pledger.market.features.applications.queries import run_for_reader
+from p2pledger.market.features.applications.results import read_results
 from p2pledger.market.reading.access import NoView, Reading, operations_of, optional
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.applications.workers import TrialFailed
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.market.applications import CallApplication
@@ -52,10 +51,7 @@ def simulate_calls(read: Reading, arguments: tuple[Value, ...]) -> SimulatedCall
     block = BlockContext(newest.height + 1, time_ms, spec, newest.rules_version)
     body = Transaction(spec.network_id, block.height, bytes(16), calls[0].by, operations, U64_MAX)
     signed = SignedTransaction(body, body.id, tuple([(key, b"") for key in sorted(keys)]))
-    try:
-        result = run_trial(_execute, read.version, block, signed, read.scope.reads_all)
-    except TrialFailed as failure:
-        raise NoView("too_large", f"the simulation has failed: {failure}") from None
+    result = run_for_reader("simulation", _execute, read.version, block, signed, read.scope.reads_all)
     if len(pack(result)) > MAX_RESPONSE_BYTES:
         raise NoView("too_large", f"the events of these calls exceed {MAX_RESPONSE_BYTES:,} bytes")
     return result
@@ -70,7 +66,7 @@ def _execute(state: Readable, block: BlockContext, signed: SignedTransaction, re
             message = fault.traceback.rpartition("\n")[2].partition(": ")[2] if reads_all else ""
             rule = f"{fault.summary}: {message}".removesuffix(": ")
         return SimulatedCalls(*place, receipt.code, receipt.operation, rule, (), (), 0)
-    values = read_results(books, block.height, signed.id) or (b"",)
+    values = tuple([row.value for row in read_results(books, block.height, signed.id)]) or (b"",)
     # Their numbers would tell a member how many events the others have caused.
     events = [replace(each, number=0, transaction=b"") for each in read_events(books, last_event(Books(state)))]
     return SimulatedCalls(*place, 0, 0, "", values, tuple(events), sum(books.call_steps))

@@ -5,11 +5,18 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.hashing import KEY_CHECK_TAG
 from p2pledger.primitives.responses.applications import EventLine
 
 SIMULATION_VIEW: Final = "application_simulation"
 EVENT_HEIGHT_VIEW: Final = "application_event_height"
 MAX_EVENT_NAMES: Final = 64
+RESULT_PROOF_BYTES: Final = 96
+
+
+def result_claim(transaction: bytes) -> bytes:
+    """Return the message by whose signature a caller's key lets a session read the results of one transaction."""
+    return KEY_CHECK_TAG + b"result" + transaction
 
 
 @dataclass(frozen=True, slots=True)

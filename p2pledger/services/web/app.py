@@ -132,13 +132,18 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     description = described(RESOURCES)
 
     async def methods_for(request: Request) -> list[Method]:
-        """Return the application's methods. A closed network shows them only with a token."""
+        """Return the application's methods. A closed network shows them only with a token, and not to a guest."""
         if not shelf.has_application or ((token := token_of(request)) is None and shelf.members_only):
             return []
         listing, guest = next(one for one in RESOURCES if one.path == "/application"), answers.guests.party_of(token)
-        async with answers.guests.track_request(guest, listing) if guest else nullcontext():
-            methods: list[Method] = await answers.read_state(listing, request, token, public_methods)
-            return methods
+        try:
+            async with answers.guests.track_request(guest, listing) if guest else nullcontext():
+                methods: list[Method] = await answers.read_state(listing, request, token, public_methods)
+        except InvalidInput as error:
+            if error.code != "not_entitled":
+                raise
+            return []
+        return methods
 
     async def openapi(request: Request) -> Response:
         document = with_methods(description, methods) if (methods := await methods_for(request)) else description

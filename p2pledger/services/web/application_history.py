@@ -16,8 +16,8 @@ from typing import Annotated, Any, Final
 
 from p2pledger import core
 from p2pledger.client.api.code.application_results import decode_result
-from p2pledger.market.features.applications import rows
-from p2pledger.market.features.applications.events import last_event
+from p2pledger.market.features.applications.access import require_full_access
+from p2pledger.market.features.applications.events import last_event, read_events
 from p2pledger.market.features.applications.stored import scan_store
 from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.applications.keys import MAX_KEY_BYTES, decode_key, encode_key, is_whole_key
@@ -28,7 +28,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.applications import EventLine
 from p2pledger.primitives.responses.history import ENTRY_KINDS, MOVEMENT_FIELD_COUNT, MovementEntry
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Digest
@@ -71,7 +70,10 @@ class ApplicationPayments:
 
 @dataclass(frozen=True, slots=True)
 class DecodedCall:
-    """A call. ``text`` has it with its arguments in one line, and ``value_text`` its ``value``, if it has succeeded."""
+    """A call. ``text`` has it with its arguments in one line, and ``value_text`` its ``value``.
+
+    The value is null if the call was refused, or if the reader may read none of the transaction's callers.
+    """
 
     by: bytes
     method: str
@@ -179,7 +181,8 @@ class _Block:
     def describe(self, index: int, calls: list[CallApplication], limit: int | None) -> CallTransaction:
         identifier, code = self._id_at(index), Reason(self._code_at(index))
         decoded = []
-        values = () if code else self._after.view("application_results", self.height, identifier, 0).values
+        found = None if code else self._after.visible("application_results", self.height, identifier, 0, b"")
+        values = () if found is None else found.values
         for call, data in zip(calls, (*values, *[b""] * len(calls)), strict=False):
             value = decode_result(data)
             shown = value_to_json(value), "" if value is None else value_text(value, self._name_of)
@@ -204,18 +207,16 @@ class _Block:
 
     def _events_of(self, identifier: bytes) -> Iterator[DecodedEvent]:
         """Yield a transaction's events. Those of a block are in the order of its transactions, after those of tasks."""
-        books, kind = self._after.read.books, rows.ApplicationEvent
+        books = self._after.read.books
 
         def index_of(number: int) -> int:
-            row = books.row(kind, kind.key(number.to_bytes(8)))
-            return -1 if row is None else self._indexes.get(row.transaction, -1)
+            line = next(read_events(books, number - 1))  # Under rules version 9, it may be a later one.
+            return self._indexes.get(line.transaction, -1) if line.number == number else -1
 
         before = last_event(self._context.reading(self.height - 1).books)
         numbers = range(before + 1, last_event(books) + 1)
         before += bisect_left(numbers, self._indexes[identifier], key=index_of)
-        following = books.rows(kind, after=kind.key(before.to_bytes(8)))
-        for key, row in takewhile(lambda item: item[1].transaction == identifier, following):
-            line = EventLine(int.from_bytes(key[1:9]), row.height, row.time_ms, identifier, row.name, row.fields)
+        for line in takewhile(lambda line: line.transaction == identifier, read_events(books, before)):
             yield decode_event(self._context, line)
 
 
@@ -285,9 +286,8 @@ def application_store(
 ) -> StoredValues:
     """The application's store. ``prefix`` is that of a key's part, and ``name`` adds a further part that is a text."""
     context.view("application")
-    if not context.scope.reads_all:
-        with refusals():
-            raise context.scope.refusal("the application's state")
+    with refusals():
+        require_full_access(context.read)
     try:
         if not is_whole_key(prefix):
             raise ValueError("it is not the prefix of a part")

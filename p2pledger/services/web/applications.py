@@ -148,7 +148,7 @@ def application_result(context: ReadContext, id: Digest) -> ApplicationValues:
     if outcome.code != Reason.OK.title:
         raise InvalidInput("the transaction was refused", why=outcome.rule or outcome.reason, code=outcome.code)
     height = outcome.block.height
-    found: CallValues = context.at(height).view("application_results", height, id, 0)
+    found: CallValues = context.at(height).view("application_results", height, id, 0, b"")
     values = tuple([value_to_json(decode_result(each)) for each in found.values or (b"",)])
     return ApplicationValues(values[0], values)
 

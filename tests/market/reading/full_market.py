@@ -97,8 +97,12 @@ def add_programs(world):
     program, *_ = [assembly.deploy(world, "STOP", "1 1 SSTORE 1 2 SSTORE 1 3 SSTORE") for _ in range(3)]
     operation = encode(assembly.call(program, "any").values())
     values = {"program": program, "file": "code", "time_ms": 0, "valid_until": 0, "transaction": bytes(32)}
-    values |= {"method": "any", "is_keyed": 0, "after_number": 0, "application_result()": {"height": 1}}
-    values |= {"application_results()": {"height": 1}, "application_query_by()": {"by": ALICE}, "names": ()}
+    values |= {"method": "any", "proof": b"", "is_keyed": 0, "after_number": 0, "application_result()": {"height": 1}}
+    values |= {
+        "application_results()": {"height": 1},
+        "application_query_by()": {"by": ALICE},
+        "names": (),
+    }
     trial = {"operation": operation}
     return {**values, "programs()": {"party": BROKER}, "program_simulation()": trial, "program_trace()": trial}
 

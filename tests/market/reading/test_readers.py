@@ -290,6 +290,8 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "application_query_by": (ALICE, "any", b""),
         "application_event_selection": (0, ()),
         "application_wake_ups": (b"",),
+        "application_result": (1, bytes(32), 0),  # cluster/test_application_privacy.py asks for one that exists
+        "application_results": (1, bytes(32), 0, b""),
         "income": (ALICE,),
         "outturns": (ALICE, b""),
         "repos": (ALICE, b""),

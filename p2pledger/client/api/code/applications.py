@@ -6,10 +6,10 @@ outdate them, so it reads them again before it reports that a call does not fit,
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import trio
 
@@ -20,7 +20,6 @@ from p2pledger.client.api.code.application_results import (
     CallResult,
     QueryResult,
     WakeUp,
-    decode_result,
     encode_arguments,
     events_of,
     find_method,
@@ -30,6 +29,7 @@ from p2pledger.client.api.code.application_results import (
     wake_ups_of,
 )
 from p2pledger.client.api.code.application_upgrades import wait_for_migration
+from p2pledger.client.api.code.call_values import fetch_call_value, fetch_call_values
 from p2pledger.client.api.code.composed_calls import (
     CallSimulation,
     decode_values,
@@ -43,13 +43,13 @@ from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.client.api.views.applications import query_view
-from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
+from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.applications.calls import Call, ValueT
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.names import account_of_key
@@ -58,40 +58,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine, QueryValue
 from p2pledger.primitives.schema.schemas import Operation
 
-_T = TypeVar("_T")
 _SignedCalls: TypeAlias = Sequence[tuple[Call[Any], str | Keypair]]
 _POLL_S: Final = 0.05
 _MIGRATION_TIMEOUT_S: Final = 60.0
-
-
-async def fetch_call_value(client: Queries, outcome: Outcome, *, is_keyed: bool) -> Any:
-    """Return the value of a successful call. Raises P2PLedgerError ``result_expired`` if the ledger has dropped it."""
-    answer = await _fetch_final(partial(client.application_result, is_keyed=is_keyed), outcome)
-    _require_kept(bool(answer.value), answer.kept_from_ms, outcome)
-    return decode_result(answer.value)
-
-
-async def fetch_call_values(client: Queries, outcome: Outcome, *, is_keyed: bool) -> list[Any]:
-    """Like ``fetch_call_value``, for all calls of a transaction."""
-    answer = await _fetch_final(partial(client.application_results, is_keyed=is_keyed), outcome)
-    _require_kept(bool(answer.values), answer.kept_from_ms, outcome)
-    return [decode_result(each) for each in answer.values or (b"",)]
-
-
-async def _fetch_final(fetch: Callable[[int, bytes], Awaitable[Viewed[_T]]], outcome: Outcome) -> _T:
-    """Return a view of a transaction from a state that has it."""
-    while True:
-        with allow_stale():  # A result never changes.
-            answer = await fetch(outcome.height, outcome.id)
-        if answer.height >= outcome.height:
-            return answer.statement
-        await trio.sleep(_POLL_S)
-
-
-def _require_kept(is_found: bool, kept_from_ms: int, outcome: Outcome) -> None:
-    if not is_found and outcome.time_ms < kept_from_ms:
-        what = f"the call has succeeded at height {outcome.height}, but the ledger no longer has its value"
-        raise P2PLedgerError(what, hint="Do not repeat it; read the state with a query", code="result_expired")
 
 
 def _require_signer(by: object) -> None:
@@ -178,7 +147,7 @@ class ApplicationCalls(LedgerBase):
         _require_signer(by)
         call = complete_call(method, arguments, by, pay)
         outcome = await self._send_calls([(call, by)], once, timeout_s)
-        fetch = partial(fetch_call_value, self.client, outcome, is_keyed=bool(once))
+        fetch = partial(fetch_call_value, self.client, outcome, partial(self._find_keys, by), is_keyed=bool(once))
         return CallResult(call.decode(await self._read_with_retry(fetch, timeout_s)), outcome)
 
     @checks_arguments
@@ -192,7 +161,9 @@ class ApplicationCalls(LedgerBase):
         """
         pairs = with_signers(calls, by)
         outcome = await self._send_calls(pairs, once, timeout_s)
-        fetch = partial(fetch_call_values, self.client, outcome, is_keyed=bool(once))
+        fetch = partial(
+            fetch_call_values, self.client, outcome, partial(self._find_keys, pairs[0][1]), is_keyed=bool(once)
+        )
         values = await self._read_with_retry(fetch, timeout_s)
         return CallResult(decode_values(values, [call for call, _ in pairs]), outcome)
 
@@ -209,11 +180,12 @@ class ApplicationCalls(LedgerBase):
     async def call_values(self, outcome: Outcome) -> list[Any]:
         """Return the values of the calls in a recent transaction, such as a draft's. Raises ``Refused`` if it was.
 
-        Raises P2PLedgerError ``result_expired`` if the ledger has dropped them.
+        Raises P2PLedgerError ``result_expired`` if the ledger has dropped them. In a closed network, the reader must
+        be able to read one of the callers.
         """
         if not outcome.ok:
             raise refusal_of(outcome)
-        return await self._read_with_retry(partial(fetch_call_values, self.client, outcome, is_keyed=False))
+        return await self._read_with_retry(partial(fetch_call_values, self.client, outcome, None, is_keyed=False))
 
     @checks_arguments
     async def simulate_call(
@@ -315,6 +287,11 @@ class ApplicationCalls(LedgerBase):
             self._forget_methods_after(outcome.code)
             if (timeout_s := await self._outwait_migration(outcome.code, until_s)) <= 0:
                 raise refusal_among(outcome, [call for call, _ in calls])
+
+    async def _find_keys(self, by: str | Keypair) -> list[Keypair]:
+        if isinstance(by, Keypair):
+            return [by]
+        return await keys_for(self.client, [await self._resolve_party(by)], self._keypairs, await self.names())
 
     async def _describe_call(self, call: Call[Any], by: str | Keypair) -> tuple[str, dict[str, FieldInput]]:
         """Return the name and the fields of a call's operation."""

@@ -50,10 +50,13 @@ class ApplicationViews(Views):
 
     @checks_arguments
     async def application_results(
-        self, height: int, transaction: Digest, *, is_keyed: bool = False
+        self, height: int, transaction: Digest, *, is_keyed: bool = False, proof: bytes = b""
     ) -> Viewed[CallValues]:
-        """Like ``application_result``, for all calls of a transaction."""
-        return await self.view(CallValues, "application_results", height, transaction, int(is_keyed))
+        """Like ``application_result``, for all calls of a transaction.
+
+        A session that may not read a caller needs ``proof``: a caller's key, and its signature of ``result_claim``.
+        """
+        return await self.view(CallValues, "application_results", height, transaction, int(is_keyed), proof)
 
     @checks_arguments
     async def application_event_selection(self, *, after: int = 0, names: Sequence[str] = ()) -> Viewed[EventSelection]:

@@ -1,4 +1,4 @@
-"""Decides who may run a query or simulate a call, and as which caller.
+"""Decides who may run a query or simulate a call, and as which caller, and who may read a call's result.
 
 The ledger cannot tell whose data a row of the store is, but the application can. So a reader that may not read
 everything runs only the methods that are declared for their caller, and only as an account for which it could call.
@@ -6,6 +6,9 @@ everything runs only the methods that are declared for their caller, and only as
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
+from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow, require_application
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -16,14 +19,34 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.code import ApplicationCode
 from p2pledger.primitives.errors import NodeStopped
+from p2pledger.primitives.keys import verify
 from p2pledger.primitives.names import account_of_key
+from p2pledger.primitives.responses.application_reads import result_claim
 
 _DECLARATIONS = {"query": '@query(access="caller")', "transaction": '@transaction(simulate="caller")'}
 
 
-def require_full_access(read: Reading) -> None:
+def require_full_access(read: Reading, what: str = "state") -> None:
+    """Raise NotEntitled unless the reader may read everything. ``what`` names a part, such as the events."""
     if not read.scope.reads_all:
-        raise read.scope.refusal("the application's state")
+        refusal = read.scope.refusal(f"the application's {what}")
+        raise NotEntitled(f"{refusal}. Only regulators, auditors and whoever runs a node read the data of all callers")
+
+
+def require_reader_of_results(read: Reading, callers: Collection[bytes], transaction: bytes, proof: bytes) -> None:
+    """Raise NotEntitled unless the reader may read one of a transaction's callers, or proves that it has a key of one.
+
+    The transaction's identifier is not enough: a payee learns it, and so do the issuer and the keeper of a paid asset.
+    ``proof`` is empty, or the key and its signature. A result of rules version 9 does not name its caller.
+    """
+    scope = read.scope
+    if not any(callers) or scope.may_read_any(callers):
+        return
+    key, signature = proof[:32], proof[32:]
+    accounts = filter(None, map(scope.books.account, callers))
+    is_callers_key = any(key == each for account in accounts for each, _ in account.policy.keys)
+    if not (is_callers_key and len(signature) == 64 and verify(key, signature, result_claim(transaction))):
+        raise scope.refusal("the result of another party's call")
 
 
 def require_present(read: Reading) -> None:

@@ -26,7 +26,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES, CallApplication
-from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES
+from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES, RESULT_PROOF_BYTES
 from p2pledger.primitives.schema.fields import Account, Blob, Digest, Number, Text
 from p2pledger.primitives.schema.schemas import ListOf
 
@@ -34,6 +34,7 @@ _ONLY_ITS_CODE: Final = NotApplicable("only the application's code knows what it
 _QUERY: Final = Text("method", 1, 64), Blob("arguments", 0, MAX_VALUE_BYTES)
 _SELECTION: Final = Number("after_number"), ListOf("names", Text("name", 1, 64), 0, MAX_EVENT_NAMES)
 _RESULT: Final = Number("height"), Digest("transaction"), Number("is_keyed", 0, 1)
+_RESULTS: Final = *_RESULT, Blob("proof", 0, RESULT_PROOF_BYTES)
 
 APPLICATIONS: Final = Feature(
     name="applications",
@@ -59,9 +60,9 @@ APPLICATIONS: Final = Feature(
         View("application_status", views.application_status, (), Visibility.PUBLIC),
         View("application_query", queries.application_query, _QUERY, Visibility.OWN),
         View("application_query_by", queries.application_query_by, (Account("by"), *_QUERY), Visibility.OWN),
-        View("application_results", views.application_results, _RESULT, Visibility.NAMED),
+        View("application_results", views.application_results, _RESULTS, Visibility.OWN),
         View("application_event_selection", views.application_event_selection, _SELECTION, Visibility.ALL),
-        View("application_result", views.application_result, _RESULT, Visibility.NAMED),
+        View("application_result", views.application_result, _RESULT, Visibility.OWN),
         View("application_events", views.application_events, (Number("after_number"),), Visibility.ALL),
         View("application_wake_ups", views.application_wake_ups, (CURSOR,), Visibility.ALL),
     ),

@@ -1,8 +1,9 @@
-"""The views that run one of the application's queries."""
+"""Runs the application for a reader, and has the views of its queries."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.features.applications.access import authorise_run
@@ -18,6 +19,47 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import QueryValue
 
 QUERY_VIEWS: Final = "application_query", "application_query_by"
+_T = TypeVar("_T")
+
+
+class _Watched:
+    """A state that remembers the failure of a read, such as a request's deadline or a damaged index."""
+
+    def __init__(self, state: Readable) -> None:
+        self._state = state
+        self.failure: Exception | None = None
+
+    def get(self, table: int, key: bytes) -> bytes | None:
+        return self._read(self._state.get, table, key)
+
+    def scan(
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
+    ) -> list[tuple[bytes, bytes]]:
+        return self._read(self._state.scan, table, prefix, after, limit)
+
+    def _read(self, read: Callable[..., _T], *arguments: Any) -> _T:
+        try:
+            return read(*arguments)
+        except Exception as error:
+            self.failure = error
+            raise
+
+
+def run_for_reader(
+    what: str, function: Callable[..., _T], state: Readable, block: BlockContext, *arguments: object
+) -> _T:
+    """Like ``run_trial``, but raise NoView ``too_large`` for its failure, which ``what`` names.
+
+    A failed read is raised too. The application may have caught it, and then has computed a wrong value.
+    """
+    watched = _Watched(state)
+    try:
+        result = run_trial(function, watched, block, *arguments)
+    except TrialFailed as failure:
+        raise NoView("too_large", f"the {what} has failed: {failure}") from None
+    if watched.failure is not None:
+        raise watched.failure
+    return result
 
 
 def application_query(read: Reading, fields: Fields) -> QueryValue:
@@ -33,10 +75,7 @@ def application_query_by(read: Reading, fields: Fields) -> QueryValue:
 def _answer(read: Reading, caller: bytes, fields: Fields) -> QueryValue:
     name, data = fields.text("method", most=64), fields.binary("arguments", most=MAX_VALUE_BYTES)
     sender = authorise_run(read, "query", name, caller)
-    try:
-        return run_trial(_run_query, read.version, read.block, name, data, sender, read.scope.reads_all)
-    except TrialFailed as failure:
-        raise NoView("too_large", f"the query has failed: {failure}") from None
+    return run_for_reader("query", _run_query, read.version, read.block, name, data, sender, read.scope.reads_all)
 
 
 def _run_query(

@@ -92,6 +92,7 @@ class CallResultRow(PartRow):
 
     time_ms: int
     value: bytes
+    caller: Annotated[bytes, since(10)] = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +104,7 @@ class KeyedResultRow(PartRow):
 
     time_ms: int
     value: bytes
+    caller: Annotated[bytes, since(10)] = b""
 
 
 @dataclass(frozen=True, slots=True)

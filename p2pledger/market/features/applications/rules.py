@@ -12,24 +12,20 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import is_member
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.features.applications.context import move_payment
+from p2pledger.market.features.applications.results import keep_result, result_lifetime_ms
 from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
 from p2pledger.market.features.applications.running import CALL_STEPS, MethodFailed, bind_call, code_in_force, run
-from p2pledger.market.features.idempotency.rules import lifetime_ms
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, MAX_CALLS, MAX_RESULT_BYTES, CallApplication
-from p2pledger.primitives.market.approvals import ExecuteApproved
-from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
+from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.text.dates import DAY_MS
 
-_RESULT_LIFETIME_MS: Final = 300_000
 _MAX_FORGOTTEN_BLOCKS: Final = 64
-_ROUTES: Final = ExecuteApproved, ExecuteDraft
 _SHARED_STEPS: Final = "the calls of a transaction share one call's steps"
 
 
@@ -77,7 +73,7 @@ class CallApplicationRule:
         finally:
             if block.has(Gate.METERED_APPLICATIONS):
                 block.steps.charge(party, meter.spent)
-        _keep_result(books, block, signed, value)
+        keep_result(books, block, signed, by, value)
         books.call_steps += (meter.spent,)
 
 
@@ -109,25 +105,6 @@ def _admit_calls(
         raise Refused(Reason.BLOCK_FULL)
 
 
-def _keep_result(books: Books, block: BlockContext, signed: SignedTransaction, value: bytes) -> None:
-    operations, is_composed = signed.transaction.operations, block.has(Gate.COMPOSED_CALLS)
-    if not value and not (is_composed and len(operations) > 1):
-        return
-    name = block.height.to_bytes(8), signed.id, len(books.call_steps).to_bytes(1)
-    is_routed = isinstance(operations[0], _ROUTES) or isinstance(operations[-1], StampDraft)
-    if signed.transaction.once or (is_composed and is_routed):
-        books.put(KeyedResultRow, KeyedResultRow.key(*name), KeyedResultRow(block.time_ms, value))
-    else:
-        books.put(CallResultRow, CallResultRow.key(*name), CallResultRow(block.time_ms, value))
-
-
-def read_results(books: Books, height: int, transaction: bytes) -> tuple[bytes, ...]:
-    """Return the encoded values that the state has of a transaction's calls, in order."""
-    name = height.to_bytes(8), transaction
-    plain = [row.value for _, row in books.rows(CallResultRow, CallResultRow.prefix(*name))]
-    return tuple(plain or [row.value for _, row in books.rows(KeyedResultRow, KeyedResultRow.prefix(*name))])
-
-
 def open_caller_account(books: Books, signed: SignedTransaction, block: BlockContext) -> None:
     """Where anyone may call, give a new key its account. Like all writes, it stays only if the calls succeed."""
     payer, (first, *others) = signed.transaction.fee_payer, signed.transaction.operations
@@ -136,11 +113,6 @@ def open_caller_account(books: Books, signed: SignedTransaction, block: BlockCon
         for key in signed.signers:
             if account_of_key(key) == payer:
                 books.put_account(payer, Account(Policy.of(key)))
-
-
-def result_lifetime_ms(books: Books, block: BlockContext, *, is_keyed: bool) -> int:
-    """Return how long a call's result is kept. One with an idempotency key outlasts every repeat of its call."""
-    return 2 * lifetime_ms(books, block) + DAY_MS if is_keyed else _RESULT_LIFETIME_MS
 
 
 def forget_results(branch: core.Branch, block: BlockContext, limit: int) -> None:

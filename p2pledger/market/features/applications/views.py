@@ -1,7 +1,7 @@
 """The views of an application.
 
 The ledger cannot tell whose data a row of the store is. So in a closed network, events and wake-ups are only
-for the readers of everything. A call's result is for whoever can name its transaction, like its receipt.
+for the readers of everything. A call's result is for the readers of its caller.
 """
 
 from __future__ import annotations
@@ -15,8 +15,14 @@ from p2pledger.market.conditions.applications import (
     require_application,
 )
 from p2pledger.market.conditions.wake_up_queue import next_wake_up_ms
-from p2pledger.market.features.applications.access import require_code, require_full_access, require_present
+from p2pledger.market.features.applications.access import (
+    require_code,
+    require_full_access,
+    require_present,
+    require_reader_of_results,
+)
 from p2pledger.market.features.applications.events import first_event, last_event, read_events
+from p2pledger.market.features.applications.results import read_results, result_lifetime_ms
 from p2pledger.market.features.applications.rows import (
     ApplicationPayment,
     ApplicationVersion,
@@ -24,7 +30,6 @@ from p2pledger.market.features.applications.rows import (
     KeyedResultRow,
     ScheduledCall,
 )
-from p2pledger.market.features.applications.rules import read_results, result_lifetime_ms
 from p2pledger.market.features.applications.wake_ups import last_wake_up, number_of
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading
@@ -34,7 +39,12 @@ from p2pledger.primitives.applications.packages import Package, is_package
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
 from p2pledger.primitives.market.business_causes import BusinessCause
-from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES, CallValues, EventSelection
+from p2pledger.primitives.responses.application_reads import (
+    MAX_EVENT_NAMES,
+    RESULT_PROOF_BYTES,
+    CallValues,
+    EventSelection,
+)
 from p2pledger.primitives.responses.applications import (
     ApplicationInfo,
     ApplicationStatus,
@@ -85,21 +95,26 @@ def application_result(read: Reading, fields: Fields) -> CallValue:
     is_keyed = bool(fields.integer("is_keyed", most=1))
     books = read.books
     row = books.row(CallResultRow, CallResultRow.key(*name)) or books.row(KeyedResultRow, KeyedResultRow.key(*name))
+    if row is not None:
+        require_reader_of_results(read, [row.caller], name[1], b"")
     kept_from_ms = read.block.time_ms - result_lifetime_ms(books, read.block, is_keyed=is_keyed)
     return CallValue(b"" if row is None else row.value, max(0, kept_from_ms))
 
 
 def application_results(read: Reading, fields: Fields) -> CallValues:
     """The values that the calls of a recent transaction have returned."""
-    values = read_results(read.books, fields.integer("height"), fields.binary("transaction", 32))
+    height, transaction = fields.integer("height"), fields.binary("transaction", 32)
     lifetime_ms = result_lifetime_ms(read.books, read.block, is_keyed=bool(fields.integer("is_keyed", most=1)))
-    return CallValues(values, max(0, read.block.time_ms - lifetime_ms))
+    rows = read_results(read.books, height, transaction)
+    proof = fields.binary("proof", most=RESULT_PROOF_BYTES)
+    require_reader_of_results(read, [row.caller for row in rows], transaction, proof)
+    return CallValues(tuple([row.value for row in rows]), max(0, read.block.time_ms - lifetime_ms))
 
 
 def application_events(read: Reading, fields: Fields) -> EventPage:
     """A page of the application's events after a number, as far as the ledger still has them."""
     after = fields.integer("after_number")
-    require_full_access(read)
+    require_full_access(read, "events")
     require_present(read)
     return EventPage(tuple(read_events(read.books, after, EVENT_PAGE)), last_event(read.books))
 
@@ -109,7 +124,7 @@ def application_event_selection(read: Reading, fields: Fields) -> EventSelection
     after, names = fields.integer("after_number"), fields.array("names", most=MAX_EVENT_NAMES)
     if any(type(each) is not str for each in names):
         raise NoView("bad_arguments", "the names of events must be texts")
-    require_full_access(read)
+    require_full_access(read, "events")
     require_present(read)
     first, through, lines = first_event(read.books), after, []
     for line in read_events(read.books, after, _MAX_EXAMINED_EVENTS) if first <= after + 1 else ():
@@ -124,7 +139,7 @@ def application_event_selection(read: Reading, fields: Fields) -> EventSelection
 def application_wake_ups(read: Reading, fields: Fields) -> WaitingCallPage:
     """A page of the application's waiting wake-ups, by number."""
     after = cursor_of(fields)[:32]
-    require_full_access(read)
+    require_full_access(read, "wake-ups")
     require_present(read)
     rows = read.books.rows(ScheduledCall, after=ScheduledCall.key(after))
     lines = (

@@ -175,5 +175,5 @@ def test_a_closed_network_shows_the_store_only_to_readers_of_everything():
         ("application_events", (0,)),
         ("application_wake_ups", (b"",)),
     ):
-        with pytest.raises((NoView, NotEntitled), match="the application's state"):
+        with pytest.raises((NoView, NotEntitled), match=r"the application's (state|events|wake-ups)"):
             response_of(read, name, arguments)

@@ -375,7 +375,7 @@ class Desk(Market):
         elif not self.freezes:
             assert receipt.succeeded, receipt.reason
         if receipt.succeeded:
-            found = response_of(self.reading(), "application_results", (self.stage.height, receipt.id, 0)).values
+            found = response_of(self.reading(), "application_results", (self.stage.height, receipt.id, 0, b"")).values
             assert list(map(decode_value, found)) == list(map(decode_value, predicted.values)) == values
             emitted = [("in" if n > 0 else "out", {"units": abs(n), "roles": sorted(ROLES[by])}) for by, n in moves]
             assert [(each.name, decode_value(each.fields)) for each in predicted.events] == emitted

@@ -12,14 +12,18 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.descending import PAGE_ROWS, iterate_descending
 from p2pledger.market.features.applications import events
 from p2pledger.market.features.applications.invariants import check_application
+from p2pledger.market.features.applications.rows import StoreRow
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Reader
+from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.market.changes import ExpelMember, SetRoles
+from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.services.web.read_context import TooLong
 from p2pledger.validation import Sandbox
 from tests.market.features.applications.governing import KEY, open_account, send, vote
 from tests.market.features.applications.registry import CASH, Later, Registry
@@ -198,3 +202,40 @@ def test_long_keys_descend_among_short_ones():
     sandbox.call("put", by="alice", names=names)
     for after in None, *chance.sample(names, 10):
         assert sandbox.query("names", after=after).value == [x for x in names[::-1] if after is None or x < after]
+
+
+class Forgiving(Application):
+    @transaction
+    def owe(self, ctx: Context) -> int:
+        debt = ctx.store["debt"] = self.debt(ctx) + 1
+        return debt
+
+    @query
+    def debt(self, ctx: Context) -> int:
+        try:
+            return ctx.store["debt"]
+        except Exception:
+            return 0
+
+
+class LateState:
+    """A request's state, whose deadline passes when the store is read."""
+
+    def __init__(self, state):
+        self._state, self.scan = state, state.scan
+
+    def get(self, table, key):
+        if (table, key[0]) == (StoreRow.table, StoreRow.kind):
+            raise TooLong("the request exceeds its time limit")
+        return self._state.get(table, key)
+
+
+def test_a_failed_read_is_reported_even_if_the_application_catches_it():
+    sandbox = Sandbox(["alice"], application=Forgiving, check_determinism=False)
+    sandbox.call("owe", by="alice")
+    read = Reading(LateState(sandbox.state), sandbox._place, bytes(32))
+    calls = encode_operations([sandbox.operation("call_application", by="alice", method="owe")])
+    with pytest.raises(TooLong):
+        response_of(read, "application_query", ("debt", b""))
+    with pytest.raises(TooLong):
+        simulate_calls(read, (calls, 0, b""))
