@@ -52,7 +52,10 @@ def test_streams_and_queries_outlast_a_restart_of_the_own_node(market):
         with pytest.raises(RequestFailed, match="Your own node"):
             list(own.follow_application_events(until="now"))
 
-        market.start("B")
+        with sync.connect(market.home / "B") as late:  # It begins at the other node.
+            first_move = pool.submit(next, late.events("A", asset=CASH))
+            market.start("B")
+            assert first_move.result(TIMEOUT_S).change == 100
         assert (note.result(TIMEOUT_S).fields, move.result(TIMEOUT_S).change) == ({"text": "second"}, -7)
         assert (own.query("last").value, own.holdings("A")) == ("second", {CASH: 93})
 

@@ -297,7 +297,8 @@ async def find_index(client: Connection, kind: type[_IndexT], max_wait_s: float 
         answered, is_starting = set[bytes | None](), False
         of_index: Exception | None = None
         stale: list[tuple[Endpoint, Staleness]] = []
-        for place in (endpoints := client.failover_endpoints()):
+        own_node = client.own_node if isinstance(client, Queries) else None  # Only its index may show everything.
+        for place in (endpoints := sorted(client.failover_endpoints(), key=lambda each: each != own_node)):
             try:
                 index = await _connect_index_at(client, kind, place)
             except StaleAnswer as error:

@@ -21,16 +21,15 @@ class OwnNodeWait:
 
     def __init__(self, client: NodeQueries, *, is_endless: bool) -> None:
         self._client, self._may_wait = client, is_endless
-        self._until_s = 0.0
-        self._has_read = False
+        self._until_s: float | None = None
 
     def note_page(self) -> None:
-        self._may_wait, self._until_s, self._has_read = True, 0.0, True
+        self._may_wait, self._until_s = True, None
 
     async def is_passing(self, error: P2PLedgerError) -> bool:
         """Return whether the return of the institution's node can end this refusal."""
         if error.code != "not_entitled" or self._client.own_node is None or not self._may_wait:
             return False
-        if not await self._client.reaches_own_node() or (self._has_read and not self._until_s):
+        if self._until_s is None or not await self._client.reaches_own_node():
             self._until_s = trio.current_time() + _INDEX_RETURN_S
-        return bool(self._until_s) and trio.current_time() < self._until_s
+        return trio.current_time() < self._until_s
