@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 
 import pytest
 import trio
@@ -10,6 +11,7 @@ import p2pledger
 from p2pledger import Refused, sync
 from p2pledger.application import Account, Rejected
 from p2pledger.engine.node.trials import MAX_PENDING
+from p2pledger.engine.server import application_workers
 from p2pledger.engine.system import child_pids, process_status
 from p2pledger.primitives.applications.values import encode_value
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
@@ -114,3 +116,22 @@ async def test_a_worker_in_a_long_call_ends_with_its_node(tmp_path):
             await ledger.query("count", size=ENDLESS)
         os.kill(node, signal.SIGKILL)
         await trio.to_thread.run_sync(lambda: wait_until(lambda: not is_running(worker), timeout_s=30))
+
+
+@pytest.mark.parametrize("command", [["/missing/python"], [sys.executable, "-c", "pass"]], ids=["missing", "ends"])
+@pytest.mark.parametrize("rules", [9, 10])
+def test_a_worker_that_cannot_start_is_no_failure_of_the_call(tmp_path, monkeypatch, rules, command):
+    with sync.Cluster(1, application=write_application(tmp_path, rules), rules=rules, processes=False) as cluster:
+        ledger = cluster.ledger("alice")
+        with monkeypatch.context() as patch:
+            patch.setattr(application_workers, "module_command", lambda _: command)
+            if rules == 9:  # Such a version needs no trial.
+                assert ledger.call("check", by="alice", size=3).value == 1
+            else:
+                with pytest.raises(p2pledger.P2PLedgerError) as raised:
+                    ledger.call("check", by="alice", size=3, once="first", timeout_s=1)
+                assert raised.value.code != "application_failed"
+            with pytest.raises(p2pledger.P2PLedgerError, match="cannot start a worker") as raised:
+                ledger.query("count", size=3)
+            assert raised.value.code == "no_worker"
+        assert ledger.call("check", by="alice", size=3, once="first").value == 1 + (rules == 9)

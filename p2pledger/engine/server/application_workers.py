@@ -4,7 +4,7 @@ A worker has no state of its own. It asks its node for each row, and for the sou
 
     the node sends                  the worker answers
     a version, a function, items    any number of ``get``, ``scan`` and ``code``, each of which the node answers;
-                                    ``result`` for each item that it has run; and ``end``
+                                    ``loaded``; ``result`` for each item that it has run; and ``end``
 
 While a function runs, two timers without handlers are set: one of processor time, which an overloaded machine does not
 shorten, and one for a library that waits. So the kernel ends the worker even inside a call of C, and even if its node
@@ -31,10 +31,11 @@ from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.server.hosting.children import claim_stdout, module_command, start_child
 from p2pledger.primitives.applications.code import ApplicationCode, allow_finder, find_code, find_version, load_code
 from p2pledger.primitives.applications.printing import drop_failed_output
-from p2pledger.primitives.applications.workers import WORKERS, TrialFailed, VersionName, describe_failure
+from p2pledger.primitives.applications.workers import WORKERS, NoWorker, TrialFailed, VersionName, describe_failure
 
 _MAX_PROCESSOR_S: Final = 2.0
 _MAX_ELAPSED_S: Final = 15.0
+_MAX_LOADING_S: Final = 60.0
 _TIMER_SIGNALS: Final = signal.SIGPROF, signal.SIGALRM
 _LIGHT_S: Final = 0.002
 _SHARED_S: Final = 0.1
@@ -80,19 +81,24 @@ class _Pool:
         try:
             worker = self._take_worker()
         except OSError as error:
-            return [TrialFailed("NoWorker", f"the node cannot start a process for it: {error.strerror}")]
+            raise NoWorker(f"the node cannot start a worker for the application: {error.strerror}") from None
         results: list[_T | TrialFailed] = []
         requests: dict[str, Callable[..., object]] = {"get": state.get, "scan": state.scan, "code": self._find_source}
-        is_reusable = False
+        is_loaded = is_reusable = False
         try:
             _send(worker.stdin, (self._network_id, version, function, items))
             while (message := _receive(worker.stdout))[0] != "end":
-                if message[0] == "result":
+                if message[0] == "loaded":
+                    is_loaded = True
+                elif message[0] == "result":
                     results.append(message[1])
                 else:
                     _send(worker.stdin, requests[message[0]](*message[1:]))
             is_reusable = not isinstance(results[-1], TrialFailed)
         except _WorkerEnded:
+            if not is_loaded:
+                why = f"it has ended with the status {_end_worker(worker)}"
+                raise NoWorker(f"the node cannot start a worker for the application: {why}") from None
             if len(results) < len(items):
                 results.append(_describe_end(_end_worker(worker)))
         finally:
@@ -205,9 +211,7 @@ class _RemoteState:
 
 def _run_items(node: _Node, function: Callable[..., object], items: Sequence[tuple[Any, ...]]) -> None:
     state, shared_s = _RemoteState(node), _SHARED_S
-    for number in _TIMER_SIGNALS:  # The node may ignore it, or a library may have a handler.
-        signal.signal(number, signal.SIG_DFL)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, _TIMER_SIGNALS)
+    _reset_timer_signals()
     for item in items:
         _set_timers(_MAX_PROCESSOR_S, _MAX_ELAPSED_S)
         began_s = time.thread_time()
@@ -222,6 +226,13 @@ def _run_items(node: _Node, function: Callable[..., object], items: Sequence[tup
             return
 
 
+def _reset_timer_signals() -> None:
+    """Let the timers end the process. The node may ignore their signals, or a library may have a handler."""
+    for number in _TIMER_SIGNALS:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _TIMER_SIGNALS)
+
+
 def _set_timers(processor_s: float, elapsed_s: float) -> None:
     signal.setitimer(signal.ITIMER_PROF, processor_s)
     signal.setitimer(signal.ITIMER_REAL, elapsed_s)
@@ -231,10 +242,13 @@ def _serve() -> None:
     node = _Node()
     drop_failed_output()
     sys.breakpointhook = lambda *_, **__: None
+    _reset_timer_signals()
     while True:
         network_id, version, function, items = node.receive()
         allow_finder(network_id, "the node", node.load_version)
+        _set_timers(0, _MAX_LOADING_S)
         find_code(network_id, version.digest, version.name, is_metered=version.is_metered)
+        node.send("loaded")
         _run_items(node, function, items)
         node.send("end")
 

@@ -23,7 +23,7 @@ from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.execution.transition import try_transaction
 from p2pledger.market.features.applications.trial_runs import Worker, find_worker
 from p2pledger.market.rule import BlockContext, truncate_rule_name
-from p2pledger.primitives.applications.workers import TrialFailed, describe_failure
+from p2pledger.primitives.applications.workers import NoWorker, TrialFailed, describe_failure
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import SignedTransaction, decode_scanned
 from p2pledger.primitives.errors import NodeStopped
@@ -88,7 +88,10 @@ def _try_in_worker(
         counts[signed.transaction.fee_payer] += 1
         turns[data] = counts[signed.transaction.fee_payer]
     ordered = sorted(calls, key=lambda data: (turns[data], counts[calls[data].transaction.fee_payer]))
-    results = worker.run_each(partial(_try_alone, block), state, [(data, calls[data].id) for data in ordered])
+    try:
+        results = worker.run_each(partial(_try_alone, block), state, [(data, calls[data].id) for data in ordered])
+    except NoWorker as error:
+        return dict.fromkeys(ordered if worker.tries_every_call else (), TrialRefusal(Reason.BUSY, "", str(error)))
     must_try = worker.tries_every_call or isinstance(results[-1], TrialFailed)
     refusals = dict.fromkeys(ordered[len(results) :] if must_try else (), _UNTRIED)
     for data, result in zip(ordered, results, strict=False):

@@ -24,6 +24,10 @@ class TrialFailed(Exception):
         return self.sentence
 
 
+class NoWorker(Exception):
+    """No worker could begin a run. This is a fault of the node, and says nothing about the call."""
+
+
 class VersionName(NamedTuple):
     """A version as the state names it."""
 
@@ -42,6 +46,7 @@ class Workers(Protocol):
         """Return ``function(state, *item)`` for the first items, and at least for one. A failure is the last result.
 
         The function can only ``get`` and ``scan`` the state. It, the items and the results are pickled.
+        Raises NoWorker.
         """
 
 

@@ -10,11 +10,12 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
+from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.applications import APPLICATION_KEY, ApplicationRow
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.code import find_code
-from p2pledger.primitives.applications.workers import WORKERS, TrialFailed, VersionName, describe_failure
+from p2pledger.primitives.applications.workers import WORKERS, NoWorker, TrialFailed, VersionName, describe_failure
 from p2pledger.primitives.errors import NodeStopped
 
 _T = TypeVar("_T")
@@ -50,9 +51,13 @@ def run_trial(function: Callable[..., _T], state: Readable, block: BlockContext,
 
     The function may run in another process. So it must belong to a module, only ``get`` and ``scan`` the state, and
     return all that its caller needs, refusals included. Its arguments and its result are pickled.
+    Raises NoAnswer ``no_worker`` if that process cannot start.
     """
     if worker := find_worker(state, block.spec.network_id):
-        result: _T | TrialFailed = worker.run_each(function, state, [(block, *arguments)])[0]
+        try:
+            result: _T | TrialFailed = worker.run_each(function, state, [(block, *arguments)])[0]
+        except NoWorker as error:
+            raise NoAnswer("no_worker", str(error)) from None
         if isinstance(result, TrialFailed):
             raise result
         return result
