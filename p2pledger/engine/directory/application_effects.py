@@ -19,6 +19,13 @@ from p2pledger.primitives.errors import InvalidInput
 _FILE_READER: Final = re.compile(r"open|.*\.read_(text|bytes)")
 _STOP: Final = Effect("stops its node", "a node takes it for its own", "Raise Reject", "KeyboardInterrupt MemoryError")
 _IMPORT: Final = Effect("loads code", "the hash does not cover that code", "Use import statements", "__import__")
+_HASH: Final = Effect("uses a hash of its process", "it differs between validators", "Use hashlib", "__hash__")
+_FLAGS: Final = Effect(
+    "reads the flags of a global decimal context",
+    "they remain from earlier calls and queries, but not after a restart",
+    "Set a trap, and handle its exception",
+    "Clamped DivisionByZero FloatOperation Inexact InvalidOperation Overflow Rounded Subnormal Underflow",
+)
 _TOOLS_HINT: Final = "Code that only your tools run belongs in a module that the application does not import"
 
 
@@ -29,7 +36,8 @@ def require_no_effects(files: Mapping[str, bytes], lone_path: str) -> None:
     """
     own_modules = {module_name_of(path).partition(".")[0] for path in files}
     for path, source in files.items():
-        if found := list(_find_effects(list(executed_nodes(source)), own_modules)):
+        nodes = list(executed_nodes(source))
+        if found := [*_find_effects(nodes, own_modules), *_find_hashes(nodes), *_find_shared_flags(nodes)]:
             line, name, effect = min(found, key=lambda each: each[:2])
             raise InvalidInput(
                 f"the application {effect.action}, with {name} in line {line}",
@@ -63,6 +71,31 @@ def _find_effects(nodes: list[ast.AST], own_modules: Collection[str]) -> Iterato
             for local, name, _ in imported:
                 if local == first and (effect := effect_of(name + dot + rest)):
                     yield node.lineno, name + dot + rest, effect
+
+
+def _find_hashes(nodes: list[ast.AST]) -> Iterator[tuple[int, str, Effect]]:
+    """Yield each call of ``__hash__`` outside the special methods. The guards refuse only those of built-in types."""
+    methods = [node for node in nodes if isinstance(node, ast.FunctionDef) and node.name.startswith("__")]
+    allowed = {inner for method in methods for inner in ast.walk(method)}
+    for node in nodes:
+        match node:
+            case ast.Call(func=ast.Attribute(value=receiver, attr="__hash__")):
+                if node not in allowed and not isinstance(receiver, ast.Constant):
+                    yield node.lineno, _dotted_name(node.func).lstrip("."), _HASH
+
+
+def _find_shared_flags(nodes: list[ast.AST]) -> Iterator[tuple[int, str, Effect]]:
+    """Yield each read such as ``MONEY.flags[Inexact]``. Arithmetic sets those flags, and no guard can refuse that."""
+    functions = [node for node in nodes if isinstance(node, ast.FunctionDef | ast.Lambda)]
+    for function in functions:
+        inside = list(ast.walk(function))
+        variables = {each.arg for each in inside if isinstance(each, ast.arg)}
+        variables |= {each.id for each in inside if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store)}
+        for node in inside:
+            if isinstance(node, ast.Subscript) and (name := _dotted_name(node.value)).endswith(".flags"):
+                is_signal = _dotted_name(node.slice).rpartition(".")[2] in _FLAGS.names.split()
+                if is_signal and name.partition(".")[0] not in {"", *variables}:
+                    yield node.lineno, name, _FLAGS
 
 
 def _bindings(nodes: list[ast.AST]) -> Iterator[tuple[str, str, int]]:

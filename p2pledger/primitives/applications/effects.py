@@ -26,12 +26,17 @@ class Effect:
     names: str
 
 
+def _pydantic_types(names: str) -> str:
+    return " ".join(f"{module}.{name}" for module in ("pydantic", "pydantic.types") for name in names.split())
+
+
 FILES: Final = Effect(
     "reads a file",
     "its hash does not cover files",
     "Put the data into a module, and report with ctx.emit",
     "builtins.open bz2.open codecs.open configparser dbm fileinput glob gzip.open io.FileIO io.open lzma.open "
-    "os.listdir os.open os.path os.scandir os.stat os.walk pathlib shelve shutil sqlite3 tempfile",
+    "os.listdir os.open os.path os.scandir os.stat os.walk pathlib shelve shutil sqlite3 tempfile "
+    + _pydantic_types("DirectoryPath FilePath NewPath SocketPath"),
 )
 _EFFECTS: Final = (
     FILES,
@@ -39,9 +44,28 @@ _EFFECTS: Final = (
         "depends on its machine",
         "the environment and the process differ between validators",
         "Put a setting into a module, or into ctx.store",
-        "ctypes dotenv gc getpass locale os platform posix pydantic_settings resource signal sys.argv sys.executable "
-        "sys.getrefcount sys.getsizeof sys.modules sys.platform sys.set_int_max_str_digits sys.setrecursionlimit "
-        "sys.stdin time.altzone time.daylight time.timezone time.tzname",
+        "ctypes dateutil.tz.tzlocal dotenv gc getpass locale os platform posix pydantic_settings resource signal "
+        "sys.argv sys.executable sys.getrefcount sys.getsizeof sys.modules sys.platform sys.set_int_max_str_digits "
+        "sys.setrecursionlimit sys.stdin time.altzone time.daylight time.timezone time.tzname tzlocal",
+    ),
+    Effect(
+        "reads the clock",
+        "the result would differ between validators, and when a node replays the block",
+        "Use a date or a datetime, and compare it with ctx.time_ms",
+        _pydantic_types("FutureDate FutureDatetime PastDate PastDatetime"),
+    ),
+    Effect(
+        "changes a setting of the whole process",
+        "the setting would outlive the call and the version, but not a restart",
+        "Use decimal.getcontext(), or a calendar.Calendar of your own",
+        "calendar.setfirstweekday decimal.DefaultContext",
+    ),
+    Effect(
+        "reads its node's paths",
+        "a traceback differs between validators",
+        "Let the exception pass, or log it with traceback.print_exc()",
+        "inspect.stack inspect.trace traceback.extract_stack traceback.extract_tb traceback.format_exc "
+        "traceback.format_exception traceback.format_stack traceback.format_tb",
     ),
     Effect(
         "starts or waits for other work",
@@ -77,9 +101,11 @@ class StandIn:
     """Takes the place of a refused name. It can be imported and passed on, and any use raises RuntimeError."""
 
     __slots__ = ("_sentence",)
+    _sentence: str
 
     def __init__(self, name: str, effect: Effect) -> None:
-        self._sentence = f"the application {effect.action}, with {name}, and {effect.why}. {effect.hint}"
+        sentence = f"the application {effect.action}, with {name}, and {effect.why}. {effect.hint}"
+        object.__setattr__(self, "_sentence", sentence)
 
     def _refuse(self, /, *_: object, **__: object) -> NoReturn:
         raise RuntimeError(self._sentence)
@@ -90,6 +116,7 @@ class StandIn:
         self._refuse()
 
     __bool__ = __call__ = __contains__ = __eq__ = __getitem__ = __iter__ = __len__ = __repr__ = _refuse
+    __setattr__ = __setitem__ = _refuse
     __hash__ = object.__hash__
 
 
@@ -105,7 +132,11 @@ def hide_effects(module: ModuleType, name: str) -> ModuleType:
         if isinstance(value, ModuleType):
             return hide_effects(value, dotted)
         effect = None if member.startswith("__") else effect_of(dotted)
-        return value if effect is None else StandIn(dotted, effect)
+        if effect is not None:
+            return StandIn(dotted, effect)
+        if isinstance(value, type):  # Loops use names such as ``decimal.Decimal``, and no step pays for this search.
+            vars(view)[member] = value
+        return value
 
     view = ModuleType(module.__name__)
     vars(view)["__getattr__"] = find_member

@@ -72,3 +72,19 @@ def test_the_work_and_the_state_of_a_model_are_limited(tmp_path, body, problem):
 def test_a_model_with_a_set_or_an_unlimited_pattern_is_refused(tmp_path, definition, problem):
     with pytest.raises(p2pledger.InvalidInput, match=problem):
         Sandbox(["alice"], application=write_models(tmp_path, definition))
+
+
+@pytest.mark.parametrize(
+    ("definition", "problem"),
+    [
+        ("from pydantic import FutureDatetime\nclass Offer(BaseModel): ends: FutureDatetime", "reads the clock"),
+        ("import pydantic.types\nclass Person(BaseModel): born: pydantic.types.PastDate | None", "reads the clock"),
+        ("from pydantic import *\nclass Offer(BaseModel): ends: FutureDate", "reads the clock"),
+        ("import pydantic\ndef check(day): TypeAdapter(pydantic.PastDate).validate_python(day)", "reads the clock"),
+        ("from pydantic import FilePath\nclass Deed(BaseModel): scan: FilePath", "reads a file"),
+    ],
+)
+def test_a_type_that_consults_the_clock_or_the_disk_is_refused(tmp_path, definition, problem):
+    """With a clock, all validators agree today, and no node can replay the block once the date has passed."""
+    with pytest.raises(p2pledger.InvalidInput, match=problem):
+        Sandbox(["alice"], application=write_models(tmp_path, definition))

@@ -98,6 +98,13 @@ def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
         ("import threading\nLOCK = threading.Lock()", "other work, with threading.Lock"),
         ("import concurrent.futures\ndef pool(): return concurrent.futures.ThreadPoolExecutor()", "other work"),
         ("from urllib import request\ndef rate(url): return request.urlopen(url)", "uses the network"),
+        ("import traceback\ndef report(): return traceback.format_exc()", "paths, with traceback.format_exc"),
+        ("from dateutil import tz\nZONE = tz.tzlocal()", "machine, with dateutil.tz.tzlocal"),
+        ("import decimal\ndef widen(): decimal.DefaultContext.prec = 50", "process, with decimal.DefaultContext"),
+        ("import calendar\ndef begin(): calendar.setfirstweekday(6)", "process, with calendar.setfirstweekday"),
+        ("from decimal import *\nCASH = Context(9)\ndef lost(): return CASH.flags[Inexact]", "with CASH.flags"),
+        ("import decimal as d\nlost = lambda: d.BasicContext.flags[d.Rounded]", "with d.BasicContext.flags"),
+        ("def number(order): return order.__hash__() % 100", "hash of its process, with order.__hash__"),
         ("def check(): raise MemoryError('too long')", "stops its node, with MemoryError"),
         ("def check(): raise KeyboardInterrupt", "stops its node"),
     ],
@@ -114,6 +121,9 @@ def test_files_the_machine_threads_and_the_network_are_refused(tmp_path, source,
         "import os, pathlib\nNAME = os.path.join('a', pathlib.PurePosixPath('b/c').name)",
         "import http, sys, urllib.parse\nUSED = urllib.parse.quote, http.HTTPStatus.OK, sys.maxsize",
         "import asyncio, os\nif __name__ == '__main__':\n    asyncio.run(os.environ['TASK'])",
+        "import calendar, decimal, traceback\nUSED = calendar.monthrange, decimal.Context(9), traceback.print_exc",
+        "from decimal import *\ndef lost(own): return own.flags[Inexact] or getcontext().flags[Inexact]",
+        "class Name(str):\n    def __hash__(self): return self.lower().__hash__()",
         "def first(queue, auction): return queue.pop(), auction.open()",
         "import requests\nFEE = requests.FEE",
     ],
@@ -148,6 +158,17 @@ def test_a_name_that_a_helper_has_imported_is_refused_when_it_is_used(tmp_path, 
         Sandbox(["alice"], application=application).call("use", by="alice")
     with pytest.raises(InvalidInput, match="RuntimeError: the application"):
         Sandbox(["alice"], application=write(tmp_path / "b.py", f"from shared import *\nVALUE = {use}{LONE}"))
+
+
+def test_an_assignment_to_a_refused_name_says_why(tmp_path):
+    application = write(tmp_path / "a.py", f"import decimal\ndecimal.DefaultContext.capitals = 1{LONE}")  # Its value.
+    assert "a setting of the whole process" in read_application(application).metering_fault
+
+
+def test_an_import_of_pytest_exempts_nothing_from_the_commands(tmp_path):
+    stated = f"import os, pytest\n__requires__ = ['pytest=={pytest.__version__}']\ndef fee(): return os.getenv('FEE')"
+    with pytest.raises(InvalidInput, match=r"os\.getenv in line"):
+        require_stated_imports(read_application(write(tmp_path / "a.py", stated + LONE)))
 
 
 def test_a_helper_that_reads_the_environment_is_named(tmp_path):

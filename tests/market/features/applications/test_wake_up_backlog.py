@@ -8,6 +8,7 @@ from p2pledger.market.features.applications import wake_ups
 from p2pledger.market.features.applications.invariants import check_application
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, is_scheduled, next_due_ms, schedule
+from p2pledger.market.holdings.stop import STOP_KEY, MarketStop
 from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.validation import Sandbox
@@ -126,14 +127,40 @@ def test_a_call_at_the_limit_is_rejected_until_a_wake_up_is_cancelled_or_has_run
     assert list(check_application(sandbox.state)) == []
 
 
-def test_a_backlog_from_rules_version_9_runs_once_and_lets_the_ledger_pass():
-    sandbox = mill(rules=9, epoch_blocks=10, due_per_block=4)
-    at_ms, issuer = sandbox.time_ms + HOUR_MS, sandbox.account("issuer")
-    sandbox.call("plan", by="alice", at_ms=at_ms, count=40)
+def activate_rules_version_10(sandbox):
+    issuer = sandbox.account("issuer")
     proposal = Propose(issuer, bytes(16), "Version 10", (Option("yes", (ActivateRules(10).encode(),)),))
     sandbox.execute(sandbox.build([sandbox.sign([proposal, CastVote(issuer, proposal.id, (1,))], "issuer")]))
     for _ in range(40):
         run_block(sandbox)
+
+
+def test_wake_ups_that_a_stop_postpones_across_the_upgrade_run_once_and_in_order():
+    sandbox = mill(rules=9, epoch_blocks=10, due_per_block=4)
+    at_ms = sandbox.time_ms + HOUR_MS
+    for count in 3, 20, 5:
+        sandbox.call("plan", by="alice", at_ms=at_ms + count, count=count)
+    with sandbox.state.branch() as branch:
+        books = Books(branch)
+        books.put(MarketStop, STOP_KEY, MarketStop(bytes(32), sandbox.time_ms, at_ms + HOUR_MS, sandbox.time_ms))
+        books.post(branch)
+        sandbox._replace_state(branch.commit())
+    run_block(sandbox, at_ms + 20)
+    activate_rules_version_10(sandbox)
+    assert list(sandbox.application_events()) == []
+
+    assert [run_block(sandbox, at_ms + HOUR_MS + 1) for _ in range(8)] == [4] * 7 + [0]
+    numbers = [event.fields["number"] for event in sandbox.application_events()]
+    assert [sorted(numbers[:3]), sorted(numbers[3:8]), sorted(numbers[8:])] == [[*range(each)] for each in (3, 5, 20)]
+    sandbox.call("plan", by="alice", at_ms=sandbox.time_ms + HOUR_MS, count=1)
+    assert sandbox.call("cancel", by="alice", number=1).value
+
+
+def test_a_backlog_from_rules_version_9_runs_once_and_lets_the_ledger_pass():
+    sandbox = mill(rules=9, epoch_blocks=10, due_per_block=4)
+    at_ms = sandbox.time_ms + HOUR_MS
+    sandbox.call("plan", by="alice", at_ms=at_ms, count=40)
+    activate_rules_version_10(sandbox)
     schedule_ledger_tasks(sandbox, at_ms + 1)
     assert run_block(sandbox, at_ms + 1) == 4
     assert (next_due_ms(sandbox.state) or at_ms + 2) > at_ms + 1
