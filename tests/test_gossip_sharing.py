@@ -120,6 +120,23 @@ async def test_an_alert_passes_the_data_that_a_node_relays_for_another():
         await take(frames, 4)
 
 
+async def test_a_large_message_passes_the_data_of_another_origin():
+    async with chain(3) as (camera, hub, scanner), line_to(hub) as line, gossip.listen() as reader:
+        frames, scans = reader.subscribe("frames"), reader.subscribe("scans")
+        await reader.join(line.address)
+        everything = hub.subscribe("", prefix=True)
+        line.is_open = False
+        for _ in range(14):
+            await camera.publish("frames", os.urandom(MIB))
+        await take(everything, 14)
+        await scanner.publish("scans", os.urandom(100_000))
+        await everything.receive()
+        line.is_open = True
+        await scans.receive()
+        assert reader.counters.received < 12
+        await take(frames, 14)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("sender", ["peer", "hub"])
 async def test_a_flood_that_fills_a_queue_holds_back_no_other_origin(sender):

@@ -94,6 +94,11 @@ class Broadcast:
         self.sent_late = 0
         """The own messages that were published without a peer, and fetched later."""
 
+    @property
+    def is_fixed_relay(self) -> bool:
+        """Whether this node has had several peers that do not all discover, so that it may be their only path."""
+        return self._flags[1]
+
     def on_opened(self, link: bytes, now_ms: int) -> None:
         self._opened_ms[link] = now_ms
         self._links.send(link, LinkStatus(now_ms - self._started_ms, *self._flags))

@@ -170,11 +170,12 @@ class Drain(Message):
 
 @dataclass(frozen=True, slots=True)
 class Drained(Message):
-    """Answers the ``Drain`` with this token."""
+    """Answers the ``Drain`` with this token. Without ``is_complete`` a link has ended before its answer."""
 
     type: ClassVar[int] = 114
     stream: StreamId
     token: int
+    is_complete: bool
 
 
 _BODY_TYPES: Final = WantBodies, BodyAnswer, Drain, Drained

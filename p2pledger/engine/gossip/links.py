@@ -58,6 +58,7 @@ class Push(Effect):
     session: int
     lane: bytes
     data: bytes
+    stream_id: bytes
 
 
 def to_payloads(data: bytes) -> list[bytes]:
@@ -96,6 +97,8 @@ class Links:
         self.revisions: dict[bytes, int] = {}
         """For each link, the revision of the protocol that its first ping has stated."""
         self.has_peer_without_notices = False
+        self.piece_sources: set[bytes] = set()
+        """The links that have brought a later piece of a large message. The owner empties the set."""
         self._parting: set[bytes] = set()
         """The links whose peers have announced their end."""
         self._lost_ms: BoundedMap[bytes, int] = BoundedMap(limit=_MAX_LOST_LINKS)
@@ -142,17 +145,17 @@ class Links:
         if link in self.sessions:
             self._effects.append(Send(self.sessions[link], message.encode(), overtakes=True))
 
-    def push(self, link: bytes, lane: bytes, data: bytes) -> None:
+    def push(self, link: bytes, stream_id: bytes, data: bytes, *, lane: bytes = b"") -> None:
         """Send an envelope. A full queue drops it."""
         if (number := self.sessions.get(link)) is not None:
             if self.relay.out:
                 self._effects += self._relay_effects()
-            self._effects.append(Push(number, lane, data))
+            self._effects.append(Push(number, lane or stream_id, data, stream_id))
             self._sessions_sent_to.add(number)
 
     def push_body(self, link: bytes, stream_id: bytes, data: bytes) -> None:
         """Send a body. A peer without notices needs it in its stream's order."""
-        self.push(link, BODIES if self.takes_notices(link) else stream_id, data)
+        self.push(link, stream_id, data, lane=BODIES if self.takes_notices(link) else stream_id)
 
     def takes_notices(self, link: bytes) -> bool:
         return self.revisions.get(link, 0) >= _REVISION
@@ -206,6 +209,8 @@ class Links:
             if now_ms >= self._last_keepalive_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
                 self._last_keepalive_ms[number] = now_ms
                 self._effects.append(Send(number, _KEEPALIVE_PONG.encode()))
+            if isinstance(message, Piece) and message.index:
+                self.piece_sources.add(key)
             return self.relay.receive(key, message, now_ms)
         elif message != _KEEPALIVE_PONG:
             self.unanswered_pings -= Counter([key])
@@ -220,6 +225,7 @@ class Links:
             del self.sessions[key], self.silent_ticks[key]
             self.pong_counts.pop(key, None)
             self._parting.discard(key)
+            self.piece_sources.discard(key)
             self.revisions.pop(key, None)
             self.has_peer_without_notices = not all(map(self.takes_notices, self.revisions))
             self.closed.append(key)

@@ -27,7 +27,14 @@ from p2pledger.engine.gossip.confirming import Confirmations
 from p2pledger.engine.gossip.control import BodyAnswer, Drain, Drained, Fetch, Goodbye, WantBodies
 from p2pledger.engine.gossip.dialling import Address, FixedLinks
 from p2pledger.engine.gossip.draining import Draining
-from p2pledger.engine.gossip.duplicates import MAX_RUNS, MIN_GAPS, DuplicateFilter, ReceivedSequences, to_ranges
+from p2pledger.engine.gossip.duplicates import (
+    MAX_AGE_MS,
+    MAX_RUNS,
+    MIN_GAPS,
+    DuplicateFilter,
+    ReceivedSequences,
+    to_ranges,
+)
 from p2pledger.engine.gossip.envelope import (
     ENTRY_BYTES,
     KEY_PREFIX_BYTES,
@@ -227,7 +234,8 @@ class Mesh:
                 what = f"peer {link[:KEY_BYTES].hex()} disconnected before confirming its messages"
                 self._warn("unconfirmed", f"{what}, and may have lost some")
         while self.bodies.given_up:
-            messages += self._pass_over(*self.bodies.given_up.pop(), b"")
+            stream, number = self.bodies.given_up.pop()
+            messages += self._pass_over(stream, number, stream.last_notice_source)
         if self.ordering.held_bytes:
             messages += self.ordering.release()
         messages = [message for message in messages if message.topic]
@@ -257,7 +265,7 @@ class Mesh:
         seed = None if self.membership is None else self.membership.seeds.pop(address, None)
         if (target := self.fixed.targets.pop(address, seed)) is not None:
             self.broadcast.push_recent(target.link, now_ms)
-            self.broadcast.push_bodies(target.link, self.draining.drained_end, LONG_AGO_MS)
+            self.broadcast.push_bodies(target.link, self.draining.drained_end(target.link), LONG_AGO_MS)
             self._disconnect(target.link, LEFT)
 
     def disconnect(self, key: bytes) -> None:
@@ -271,7 +279,7 @@ class Mesh:
         self.links.send_to_all(Goodbye(b"", b""))
         self.membership = None
         self.broadcast.stop(now_ms)
-        self.draining.request()
+        self.draining.stop()
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
@@ -365,7 +373,7 @@ class Mesh:
         stream = self.streams.by_id[envelope.origin + envelope.run_id]
         end = numbers[-1] + 1
         if is_notice:
-            stream.notice_sources[end] = delivery.source
+            stream.notice_sources[end] = stream.last_notice_source = delivery.source
         self.broadcast.spread(stream, (numbers, end, now_ms, data), delivery.source, envelope.recipients)
         if is_notice:
             return self._take_notice(stream, messages, delivery.source)
@@ -384,7 +392,8 @@ class Mesh:
         self, delivery: Delivery, envelope: Envelope, stream: Stream, now_ms: int, wall_ms: int
     ) -> list[Message]:
         """Handle a large message whose notice has passed the checks of time and number."""
-        if not (present := _messages_of(envelope)):
+        present, link = _messages_of(envelope), delivery.source
+        if not present or envelope.time_ms > wall_ms + MAX_AGE_MS:  # Its run could not be forgotten before that time.
             return []
         if not self._has_room(envelope, len(present), wall_ms):
             return []
@@ -392,9 +401,9 @@ class Mesh:
         self.counters.rejected += not is_valid
         if is_valid:
             self.duplicate_filter.store_run(envelope, stream.received)
-        if not self.bodies.on_body(delivery.source, stream, number, delivery.data if is_valid else None, now_ms):
+        if not self.bodies.on_body(link, stream, number, delivery.data if is_valid else None, now_ms):
             return []
-        return self._order(stream, present, delivery.source) if is_valid else self._pass_over(stream, number, b"")
+        return self._order(stream, present, link) if is_valid else self._pass_over(stream, number, link)
 
     def _pass_over(self, stream: Stream, number: int, link: bytes) -> list[Message]:
         return self._order(stream, [Message("", b"", stream.id[:KEY_BYTES], stream.id[KEY_BYTES:], number)], link)

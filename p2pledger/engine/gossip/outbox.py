@@ -2,14 +2,15 @@
 
 The session's own queue is kept short, and the rest waits here in *lanes*: one for each stream, and one for all bodies.
 The lanes share the link equally by bytes, by start-time fair queueing (Goyal, Vin and Cheng, 1996). So neither an
-origin that floods nor large messages that this node only relays hold up another origin's messages.
+origin that floods nor large messages that this node only relays hold up another origin's messages. Within the lane
+of bodies, the streams take turns.
 
 A control message follows all earlier envelopes except bodies, since offers, answers and pings refer to them.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from heapq import heappop, heappush
 from itertools import count
@@ -42,7 +43,8 @@ class Outbox:
         """The turn of the item that left last, and the latest turn of an item that is no body."""
         self._next_turns: dict[bytes, int] = {}
         """For each lane with an item in the heap, the turn at which its last item ends."""
-        self._bodies: deque[bytes] = deque()
+        self._bodies: OrderedDict[bytes, deque[bytes]] = OrderedDict()
+        """The bodies of each stream. The first stream is next."""
         self._body_frames: deque[Frame] = deque()
         self._is_feeding = False
         self._fed = Signal()
@@ -65,7 +67,7 @@ class Outbox:
         """The frames of envelopes that are not written. A body that is not split yet counts as one."""
         waiting = sum(len(frames) for _, _, lane, _, frames in self._heap if lane != _CONTROL)
         in_session = max(self._last_payload_frame - self.session.counters.frames_out, 0)
-        return waiting + in_session + len(self._body_frames) + len(self._bodies)
+        return waiting + in_session + len(self._body_frames) + sum(map(len, self._bodies.values()))
 
     def lane_bytes(self, lane: bytes) -> int:
         return max(self._next_turns.get(lane, 0) - self._turn, 0)
@@ -84,10 +86,10 @@ class Outbox:
         else:
             self.session.send(payload)
 
-    def push(self, lane: bytes, data: bytes) -> None:
+    def push(self, lane: bytes, data: bytes, stream_id: bytes) -> None:
         """Queue an envelope."""
         if lane == BODIES:
-            self._bodies.append(data)
+            self._bodies.setdefault(stream_id, deque()).append(data)
             self.body_bytes += len(data)
             if BODIES not in self._next_turns:
                 self._add_body_frame(self._turn)
@@ -112,7 +114,10 @@ class Outbox:
     def _add_body_frame(self, turn: int) -> None:
         """The heap has one frame of a body at a time, so that other envelopes can pass between its pieces."""
         if not self._body_frames and self._bodies:
-            data = self._bodies.popleft()
+            stream_id, bodies = self._bodies.popitem(last=False)
+            data = bodies.popleft()
+            if bodies:
+                self._bodies[stream_id] = bodies
             self.body_bytes -= len(data)
             self._body_frames.extend(self._to_frames(data))
         if self._body_frames:

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from operator import itemgetter
@@ -58,6 +58,7 @@ class Stream:
     """The envelopes in the window, sorted by ``end``."""
     notice_sources: dict[int, bytes] = field(default_factory=dict)
     """By ``end``, the link that brought each stored notice. It is empty for this node's own."""
+    last_notice_source: bytes = b""
     bodies: dict[int, bytes] = field(default_factory=dict)
     """By number, the bodies in the window whose notices have spread."""
     rejected: list[tuple[int, int]] = field(default_factory=list)
@@ -172,6 +173,7 @@ class Streams:
         """The ends of the own stored envelopes that no peer has been sent."""
         self.forgotten_ms: float = -inf
         """The newest ``end_ms`` of a forgotten stream."""
+        self.on_forgotten: Callable[[Stream], None] = lambda _: None
         self.own = Stream(own_id, ReceivedSequences(), 0, 0, now_ms)
         self.by_id = {own_id: self.own}
 
@@ -264,6 +266,7 @@ class Streams:
         others = [each for each in self.by_id.values() if each is not self.own]
         for stream in sorted(others, key=lambda each: (bool(each.stored), each.end_ms))[: MAX_RUNS // 8]:
             del self.by_id[stream.id]
+            self.on_forgotten(stream)
             self._forgotten_losses += stream.missing_count
             self._forgotten_withheld += stream.received.withheld_count
             self.forgotten_ms = max(self.forgotten_ms, stream.end_ms)

@@ -283,8 +283,8 @@ class Transport:
         lanes = await self._loop.call(run)
         while self._effects:
             match self._effects.popleft():
-                case Push(number, lane, data):
-                    if not self._push(number, lane, data):
+                case Push(number, lane, data, stream_id):
+                    if not self._push(number, lane, data, stream_id):
                         self.dropped_frames += -(-len(data) // PIECE_BYTES)
                 case Send(number, payload, overtakes=False) if outbox := self._outboxes.get(number):
                     outbox.send(payload)
@@ -319,7 +319,7 @@ class Transport:
             self._recent_frames.put(id(data), (data, frames))
         return self._recent_frames[id(data)][1]
 
-    def _push(self, number: int, lane: bytes, data: bytes) -> bool:
+    def _push(self, number: int, lane: bytes, data: bytes, stream_id: bytes) -> bool:
         """Queue an envelope on a session. Return False if the session has ended or its queue is full.
 
         A full queue takes no more for its long lanes until it is half empty.
@@ -336,7 +336,7 @@ class Transport:
                 return False
             has_room = outbox.queued_bytes + len(data) <= _PUSH_LIMIT_BYTES + WINDOW_BYTES * (is_awaited or is_short)
         if has_room:
-            outbox.push(lane, data)
+            outbox.push(lane, data, stream_id)
         elif number not in self._overflowed_sessions:
             self._overflowed_sessions.add(number)
             LOG.warning("the queue for peer %s is full, so it is left behind", outbox.session.identity.node_key.hex())
