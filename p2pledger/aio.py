@@ -243,7 +243,7 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
         pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
-        at: str | int = "",
+        at: str | int | None = None,
     ) -> ApplicationT:
         """Return the proxy of ``p2pledger.Ledger.app``, whose methods are awaited in asyncio."""
         proxy: ApplicationT = create_proxy(

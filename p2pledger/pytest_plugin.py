@@ -62,7 +62,7 @@ def p2pledger_sandbox(p2pledger_options: Mapping[str, Any]) -> Iterator[Sandbox]
 
     if not p2pledger_options.get("application"):
         pytest.fail("p2pledger_sandbox needs an 'application' in the fixture p2pledger_options", pytrace=False)
-    members = [getattr(each, "name", each) for each in p2pledger_options.get("members") or ("alice", "bob")]
+    members = p2pledger_options.get("members") or ("alice", "bob")
     shared = {
         name: p2pledger_options[name]
         for name in ("application", "callers", "holdings", "overrides")

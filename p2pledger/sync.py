@@ -358,7 +358,7 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
         pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
-        at: str | int = "",
+        at: str | int | None = None,
     ) -> type[ApplicationT]:
         """Like ``p2pledger.Ledger.app``, with methods that block. A type checker takes the proxy for the class."""
         proxy: type[ApplicationT] = create_proxy(

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeAlias
 
 from p2pledger import core
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.api.code.application_events import checked_range
 from p2pledger.client.api.code.application_results import (
@@ -43,6 +44,7 @@ from p2pledger.client.api.ledger_base import FieldInput, normalise_value
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
 from p2pledger.client.api.preparing.amendments import confirm_dropped_items
 from p2pledger.client.api.views.applications import query_view
+from p2pledger.cluster.opening import Holding, plan_holding, plan_members
 from p2pledger.cluster.times import duration_ms
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.applications import (
@@ -85,7 +87,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import UpgradeApplication
 from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.names import AssetKind, account_of_key, asset_id
+from p2pledger.primitives.names import account_of_key, asset_id
 from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
@@ -107,9 +109,10 @@ _ENVELOPE_BYTES: Final = 256
 class Sandbox(Chain):
     """A ``Chain`` of a new network with one validator, whose accounts are funded and whose keys are all here.
 
-    ``accounts`` names members with the role broker. Each gets the ``holdings``, such as ``{"EUR@BANK": 1_000}``. An
-    asset is a currency code or an ISIN, and a register. It has no decimals. The further member ``issuer`` keeps all
-    registers and issues all assets. ``overrides`` sets genesis parameters by name, and ``rules`` is the rules version.
+    ``accounts`` names members with the role broker, or gives their roles as ``{"Farm": ["issuer"]}``. Each gets the
+    ``holdings``, such as ``{"EUR@BANK": 1_000}``. An asset is a currency code or an ISIN, and a register. It has no
+    decimals, unless its amount is a text such as ``"100.00"``. The further member ``issuer`` keeps all registers and
+    issues all assets. ``overrides`` sets genesis parameters by name, and ``rules`` is the rules version.
 
     The keys follow from ``seed``, so anybody can compute them, and equal calls give equal blocks. ``opening`` has the
     blocks that funded the accounts. Raises InvalidInput for a name, an amount or a parameter that is not valid.
@@ -124,8 +127,8 @@ class Sandbox(Chain):
 
     def __init__(
         self,
-        accounts: Iterable[str],
-        holdings: Mapping[str, int] | None = None,
+        accounts: Iterable[str | MemberPlan] | Mapping[str, Sequence[str]],
+        holdings: Mapping[str, Holding] | None = None,
         *,
         overrides: Mapping[str, int] | None = None,
         rules: int = NEWEST_RULES,
@@ -137,10 +140,13 @@ class Sandbox(Chain):
         holdings, code = holdings or {}, None if application is None else read_application(application)
         if code is None and callers:
             raise InvalidInput("callers needs an application", code="usage")
-        if isinstance(accounts, str) or _ISSUER in (names := list(map(convert_text, accounts))):
+        plans = plan_members(accounts)
+        names = [convert_text(plan.name) for plan in plans]
+        if isinstance(accounts, str) or _ISSUER in names:
             raise InvalidInput(f"accounts must be a list of names other than {_ISSUER!r}", code="usage")
         seed = convert_integer(seed)
-        roles = {_ISSUER: ("bank", "depository", "issuer", "operator", "venue")}
+        roles = {plan.name: tuple(sorted(set(plan.roles))) for plan in plans}
+        roles[_ISSUER] = "bank", "depository", "issuer", "operator", "venue"
         self._keys = {name: development_keypair(seed, "member", name) for name in (_ISSUER, *names)}
         node_key, assets = development_keypair(seed, "node", _ISSUER), [asset_id(asset) for asset in holdings]
         genesis = Genesis(
@@ -148,8 +154,7 @@ class Sandbox(Chain):
             time_ms=_START_MS,
             validators=(Validator(node_key.public_key, 1, _ISSUER),),
             members=tuple(
-                Member(name, Policy.of(self._keys[name].public_key), roles.get(name, ("broker",)))
-                for name in (_ISSUER, *names)
+                Member(name, Policy.of(self._keys[name].public_key), roles[name]) for name in (_ISSUER, *names)
             ),
             registers=tuple(
                 Register(code, _ISSUER, code)
@@ -300,9 +305,7 @@ class Sandbox(Chain):
         at: int | None = None,
     ) -> type[ApplicationT]:
         """Like ``Ledger.app``, with methods that block. A type checker takes the proxy for the class."""
-        proxy: type[ApplicationT] = create_proxy(
-            kind, self, is_async=False, by=by, at="" if at is None else at, pay=pay
-        )
+        proxy: type[ApplicationT] = create_proxy(kind, self, is_async=False, by=by, at=at, pay=pay)
         return proxy
 
     def call(
@@ -531,16 +534,15 @@ class Sandbox(Chain):
     def _salt(self) -> bytes:
         return next(self._salts).to_bytes(16, "big")
 
-    def _fund(self, asset: str, units: int, names: Sequence[str]) -> Iterable[FullBlock]:
+    def _fund(self, asset: str, holding: Holding, names: Sequence[str]) -> Iterable[FullBlock]:
         """Define an asset and issue it, in blocks of one transaction."""
-        parameters, identifier, instrument = self.genesis.parameters, asset_id(asset), asset.partition("@")[0]
-        kind = AssetKind.MONEY if len(instrument) == 3 else AssetKind.SECURITY
+        parameters, identifier = self.genesis.parameters, asset_id(asset)
+        plan, units = plan_holding(asset, holding)
         step = max(
             1, min(parameters.max_operations, (parameters.max_transaction_bytes - _ENVELOPE_BYTES) // _ISSUE_BYTES)
         )
-        units = _checked_units(units)
         issues = [Issue(identifier, self._accounts[name], units) for name in names] if units else []
-        define = Define(identifier, int(kind), 0, self._accounts[_ISSUER], instrument)
+        define = Define(identifier, int(plan.kind), plan.decimals, self._accounts[_ISSUER], plan.name)
         groups: list[Sequence[Operation]] = [[define], *(issues[at : at + step] for at in range(0, len(issues), step))]
         for operations in groups:
             block = self.build([self.sign(operations, _ISSUER)])

@@ -382,7 +382,11 @@ class Reader:
     @property
     def is_withdrawn(self) -> bool:
         """Whether the session's name is a party's, and its key does not sign for that party."""
-        return not self.parties() and any(self._books.account(each) is not None for each in self._named())
+        return not self.parties() and bool(self.named_account())
+
+    def named_account(self) -> bytes:
+        """Return the account that the session's name stands for, or b"". The session's key need not sign for it."""
+        return next((each for each in self._named() if self._books.account(each) is not None), b"")
 
     def _is_guest(self, state: Readable) -> bool:
         # A session can prove the key of zeros, but a guest's session always has a name.

@@ -21,6 +21,10 @@ class App(Application):
     @query
     def last(self, ctx: Context) -> str:
         return ctx.store["last"]
+
+    @query(access="caller")
+    def roles(self, ctx: Context) -> list[str]:
+        return list(ctx.roles)
 """
 
 
@@ -39,6 +43,7 @@ def test_streams_and_queries_outlast_a_restart_of_the_own_node(market):
     market.healthy("B")
     with ThreadPoolExecutor() as pool, sync.connect(market.home / "A") as other, sync.connect(market.home / "B") as own:
         other.call("note", by="A", text="first")
+        assert own.query("roles").value == ["broker"]  # The institution is the caller, though its node's key connects.
         notes, moves = own.follow_application_events(), own.events("A", asset=CASH)
         assert (next(notes).fields, next(moves).change) == ({"text": "first"}, 100)
 
@@ -61,3 +66,9 @@ def test_streams_and_queries_outlast_a_restart_of_the_own_node(market):
 
     with sync.connect(market.home / "B", member="B") as member, pytest.raises(RequestFailed, match="may not read"):
         next(member.follow_application_events())
+
+    market.at("ann", "node", "join", market.network, "--name", "ann")
+    policy = f"1 of {market.home / 'A/card.toml'}, {market.home / 'ann/card.toml'}"
+    market.at("A", "account", "set-policy", "--account", "A", "--policy", policy)
+    assert market.at("ann", "application", "query", "roles", "--by", "A")["value"] == ["bank", "depository"]
+    assert "needs a caller" in market.tried("ann", "application", "query", "roles").talk

@@ -106,7 +106,7 @@ class ApplicationCalls(LedgerBase):
         pay: Mapping[str, str | int | Decimal] | None = None,
         once: str = NO_KEY,
         timeout_s: float = 60.0,
-        at: str | int = "",
+        at: str | int | None = None,
     ) -> ApplicationT:
         """Return a proxy with the transactions and queries of the application's class, which take no ``ctx``.
 
@@ -220,7 +220,13 @@ class ApplicationCalls(LedgerBase):
 
     @checks_arguments
     async def query(
-        self, method: str | Call[ValueT], /, *, by: str | Keypair = "", _at: str | int = "", **arguments: object
+        self,
+        method: str | Call[ValueT],
+        /,
+        *,
+        by: str | Keypair = "",
+        _at: str | int | None = None,
+        **arguments: object,
     ) -> QueryResult[ValueT]:
         """Return the result of a ``@query`` of the application. It raises as ``call`` does.
 
@@ -234,7 +240,7 @@ class ApplicationCalls(LedgerBase):
             sender = account_of_key(signer.public_key)
         else:
             sender = await self._resolve_party(signer) if signer else b""
-        if _at != "":
+        if _at is not None and _at != "":
             return result_of_query(await self._read_with_retry(partial(self._query_past, call, sender, _at)), call)
         until_s = trio.current_time() + _MIGRATION_TIMEOUT_S
         while True:

@@ -50,15 +50,15 @@ class _Proxy:
         return f"<proxy of {self._kind.__name__}>"
 
 
-def create_proxy(kind: object, ledger: Any, *, is_async: bool, by: object, at: object = "", **options: object) -> Any:
+def create_proxy(kind: object, ledger: Any, *, is_async: bool, by: object, at: object = None, **options: object) -> Any:
     """Return a proxy that uses ``call`` and ``query`` of a ledger or a sandbox. ``options`` are for transactions."""
     if not (isinstance(kind, type) and issubclass(kind, Application)):
         raise InvalidInput(f"{kind!r:.80} is not the class of an application", code="usage")
 
     def send(method_kind: str, call: Call) -> Any:
         if method_kind == "query":
-            return ledger.query(call, by=by) if at == "" else ledger.query(call, by=by, _at=at)
-        if at != "":
+            return ledger.query(call, by=by, _at=at)
+        if at not in (None, ""):
             raise InvalidInput(f"{call.method} is a transaction, and an earlier state can only be read", code="usage")
         if not by:
             hint = f"Write app({kind.__name__}, by=NAME)"

@@ -76,6 +76,10 @@ def authorise_run(read: Reading, kind: str, name: str, caller: bytes) -> bytes:
     is_for_caller = method is not None and method.line.kind == kind and method.is_for_caller
     if is_for_caller and not caller:
         caller = next(iter(scope.parties()), b"")
+        if not caller and scope.reads_all:  # An institution has its node's key at that node.
+            return scope.named_account()
+        if not caller and any(scope.key) and not scope.is_withdrawn:
+            raise NotEntitled(f"{scope.name} is not a party, so this query needs a caller: give by, such as your firm")
     if scope.reads_all:
         return caller
     if not is_for_caller:
