@@ -510,7 +510,8 @@ class Sandbox(Chain):
                 raise InvalidInput(f"the sandbox has no state of height {height!r:.80}", code="unknown_height")
             state, place = self._past[height]
         key = self._key_of(by).public_key if by else bytes(32)
-        session = self._account_of(by).hex() if by else ""
+        account = self._account_of(by) if by else b""
+        session = next((each.name for each in self.genesis.members if each.account == account), account.hex())
         return Reading(state, place, key, Reader(self.state, key, session, bytes(32), genesis=self.genesis))
 
     def _encode_arguments(self, kind: str, method: str, arguments: Mapping[str, object]) -> bytes:

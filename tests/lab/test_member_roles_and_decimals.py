@@ -50,6 +50,11 @@ def test_a_wrong_holding_is_refused(holding):
     assert raised.value.code == "bad_amount"
 
 
+def test_a_refusal_names_the_member():
+    with open_sandbox(overrides={"starts_closed": 1}) as sandbox, pytest.raises(InvalidInput, match=r"^Farm may not"):
+        sandbox.simulate_call("charge", by="Farm", units=0)
+
+
 def test_wrong_roles_are_refused():
     with pytest.raises(InvalidInput, match="must be a list"):
         open_sandbox({"Farm": "issuer"})
