@@ -38,6 +38,7 @@ from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.repeats import PrivateId
 from p2pledger.market.conditions.retired import Cancellation, Horizon, RetiredIds, horizon_day
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.containment import contain, is_compiled
@@ -79,7 +80,10 @@ _PASSES_PER_WINDOW: Final = 4
 """How often the retired identifiers are read in one duplicate window. An expired one has no effect while it waits."""
 _SWEEP: Final = Sweep.key()
 _BOOKKEEPING: Final = frozenset(
-    row.kind for feature in FEATURES for row in feature.rows if issubclass(row, (Page, Sighting, Cancellation))
+    row.kind
+    for feature in FEATURES
+    for row in feature.rows
+    if issubclass(row, (Page, Sighting, Cancellation, PrivateId))
 )
 """The kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
 

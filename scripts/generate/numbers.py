@@ -25,6 +25,7 @@ from p2pledger.market.conditions.parties import KeyedAccount, Rekeying, SubAccou
 from p2pledger.market.conditions.permissions import Flagging
 from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
+from p2pledger.market.conditions.repeats import PrivateId, PrivateInstructionId
 from p2pledger.market.conditions.retired import MAX_RETIRED_ENTRIES, Horizon, RetiredIds
 from p2pledger.market.conditions.rulebook import ArticleRow
 from p2pledger.market.containment import BULK_OPERATIONS
@@ -113,6 +114,7 @@ from p2pledger.primitives.market.parties import AccountKind, Allocate, RoleNumbe
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
+from p2pledger.primitives.schema import salts
 from p2pledger.primitives.schema.schemas import operation_name, schema_history_of
 from p2pledger.primitives.text.rates import NO_RATE
 from scripts.generate import NATIVE, notice
@@ -163,6 +165,10 @@ def header() -> str:
         "RETIRED_MAX_ENTRIES": MAX_RETIRED_ENTRIES,
         "RETIRED_IDS": RetiredIds.kind,
         "RETIRED_HORIZON": Horizon.kind,
+        "PRIVATE_INSTRUCTION_ID": PrivateInstructionId.kind,
+        "PRIVATE_ID": PrivateId.kind,
+        "SALT_MARKER": int.from_bytes(salts.MARKER),
+        "SALT_SHARED_BYTES": salts.SHARED_BYTES,
         "RETIRED_PIECE_OF": PieceOf.kind,
         "RETIRED_ROW_COST": CORE_ROW_COST,
         "RETIRED_PAGE_COST": PAGE_COST,

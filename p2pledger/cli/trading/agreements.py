@@ -32,6 +32,7 @@ from p2pledger.client.api.preparing.references import resolve_identifier
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from p2pledger.client.api.client import Client
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.client.api.views.base import Viewed
     from p2pledger.market.contracts.observed import Observed
@@ -98,6 +99,7 @@ def agree(
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.checks.repeats import require_not_agreed
+    from p2pledger.client.api.preparing.private_salts import with_private_salts
     from p2pledger.client.api.preparing.register_calendars import confirm_contract_calendar
     from p2pledger.primitives.chain.versions import Gate
     from p2pledger.primitives.market.contracts import AgreeContract
@@ -112,6 +114,13 @@ def agree(
         greatest_age = _default_age(sending, reader) if publishers else _MARGIN_AGE_DAYS
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     operation = cast("AgreeContract", with_derived_salt(operation))
+    salted, _ = read_view(
+        sending.directory,
+        sending.node,
+        lambda client, _: with_private_salts(cast("Client", client), [operation]),
+        reader,
+    )
+    operation = cast("AgreeContract", salted[0])
     identifier = operation.id.hex()
     with risk_scope(accept_risk):
         read_view(

@@ -363,6 +363,7 @@ def send_operation(
         parse_with_defaults,
         require_no_rival_side,
     )
+    from p2pledger.client.api.preparing.private_salts import with_private_salts
     from p2pledger.client.api.preparing.zones import with_offsets
     from p2pledger.client.api.sending.idempotency import content_digest, request_digest
     from p2pledger.primitives.notation.parser import parse_operation
@@ -405,6 +406,7 @@ def send_operation(
 
             operations += await for_other_registers(client, first, texts, parse_other)
         operations = await with_confirmed_terms(client, operations, [texts] * len(operations))
+        operations = await with_private_salts(client, operations)
         operations = await with_expected_terms(client, operations, is_draft=for_approval or draft is not None)
         await require_no_rival_side(client, operations, warn)
         return operations, names
@@ -477,14 +479,19 @@ async def _with_first_instruction(client: Client, operation: Operation, ending: 
     """Add the first instruction and its status to the refusal of a repeat."""
     from dataclasses import replace
 
+    from p2pledger.client.api.checks.repeats import fetch_entries
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.market.instructions import Instruct
+    from p2pledger.primitives.market.repeats import is_named_by_terms
     from p2pledger.primitives.reasons import Reason
+    from p2pledger.primitives.schema.salts import is_marked
 
     if ending.code != Reason.IDENTIFIER_USED or not isinstance(operation, Instruct):
         return ending
+    has_entries = is_marked(operation.salt) and is_named_by_terms(operation)
     try:
-        line = (await client.instruction(operation.id)).statement.line
+        first = (await fetch_entries(client, [operation]))[0].instruction if has_entries else b""
+        line = (await client.instruction(first or operation.id)).statement.line
     except RequestFailed:  # It has retired. The refusal must be reported all the same.
         return ending
     status = line.processing

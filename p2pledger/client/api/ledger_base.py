@@ -40,6 +40,7 @@ from p2pledger.client.api.preparing.own_sides import (
 )
 from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.preparing.places import require_one_place
+from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.preparing.references import (
     TYPED_ARGUMENTS,
     expand_references,
@@ -504,6 +505,7 @@ class LedgerBase:
             else:
                 made.append(await self._build_operation(name, fields, names))
         made = await with_confirmed_terms(self.client, made, [fields for _, fields in plain])
+        made = await with_private_salts(self.client, made)
         return await with_expected_terms(self.client, made, is_draft=is_draft)
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:

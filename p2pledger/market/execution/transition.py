@@ -65,6 +65,7 @@ from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
 from p2pledger.market.conditions.parameter_changes import block_gas
 from p2pledger.market.conditions.parties import signer_of
+from p2pledger.market.conditions.repeats import forget_private_ids
 from p2pledger.market.conditions.sub_accounts import require_customer_business
 from p2pledger.market.containment import (
     BULK_OPERATIONS,
@@ -196,6 +197,8 @@ def _execute(
             forget_keys(branch, block, limit or _MAX_FORGOTTEN, has_transactions=any(each.count for each in batches))
         if block.has(Gate.FIRMS_MATCH):
             forget_trade_keys(branch, limit or _MAX_FORGOTTEN)
+        if block.has(Gate.PRIVATE_IDENTIFIERS):
+            forget_private_ids(branch, limit or _MAX_FORGOTTEN)
         if spec.application:
             forget_results(branch, block, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):

@@ -37,6 +37,7 @@ struct p2l_order_operation {
     const uint8_t *old; /* the order that it cancels or replaces, or NULL */
     uint64_t side, quantity, price, time_in_force, expires_ms, self_trade;
     struct p2l_span reference; /* as it is encoded */
+    struct p2l_span text;      /* of the reference */
     uint8_t id[32];            /* set by p2l_order_identify */
 };
 /* Reads the fields behind the operation's code. */

@@ -8,6 +8,7 @@
 #include "generated/reasons.h"
 #include "market/concerns.h"
 #include "market/credit.h"
+#include "market/trades.h"
 
 static int read_optional(struct p2l_reader *reader, const uint8_t **bytes)
 {
@@ -36,6 +37,7 @@ int p2l_order_operation_read(struct p2l_reader *reader, uint64_t code, struct p2
     if (!p2l_read_text(reader, 0, TRADING_REFERENCE_BYTES, &text))
         return 0;
     operation->reference = (struct p2l_span){reader->data + start, reader->position - start};
+    operation->text = (struct p2l_span){text, (size_t)(reader->data + reader->position - text)};
     if (!read_optional(reader, &operation->account) || !read_optional(reader, &operation->old))
         return 0;
     if (operation->account == NULL)
@@ -106,6 +108,19 @@ static int require_unused(const struct p2l_dealings *dealings, const uint8_t id[
     if (found == 0)
         found = p2l_finished_status(dealings->journal.state, dealings->time_ms, id);
     return found == 0 ? P2L_REASON_OK : found > 0 ? P2L_REASON_IDENTIFIER_USED : P2L_UNDECIDED;
+}
+
+/* Refuses an order that repeats one by its salt. Otherwise a later repeat will find it. */
+static int claim_identifier(struct p2l_dealings *dealings, const struct p2l_order_operation *operation)
+{
+    const struct p2l_repeatable repeatable = {ENTER_TRADING_ORDER, operation->by, operation->salt, operation->id, operation->text, 0};
+    struct p2l_repeats repeats;
+    int reason = P2L_REASON_OK;
+    if (!p2l_repeats_find(dealings, &repeatable, &repeats))
+        return P2L_UNDECIDED;
+    for (int i = 0; i < repeats.count && reason == P2L_REASON_OK; i++)
+        reason = require_unused(dealings, repeats.ids[i]);
+    return reason != P2L_REASON_OK || p2l_repeats_note(dealings, &repeats) ? reason : P2L_UNDECIDED;
 }
 
 static int may_sign_for(const struct p2l_book *book, const struct p2l_order_operation *operation)
@@ -322,7 +337,7 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
         return reason;
     if (!book.listing->is_tradable)
         return P2L_UNDECIDED;
-    if ((reason = require_unused(book.dealings, order.id)) != P2L_REASON_OK)
+    if ((reason = claim_identifier(book.dealings, operation)) != P2L_REASON_OK)
         return reason;
     if (order.price == 0)
         return refuse_terms(&book, operation);

@@ -572,6 +572,27 @@ static int note_new_side(struct p2l_dealings *dealings, const struct p2l_instruc
     return p2l_journal_put(&dealings->journal, SHARED, key, EMPTY, sizeof EMPTY);
 }
 
+/* Whether the instruction repeats none by its salt. If so, a later repeat will find it. */
+static int claim_identifier(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruct *operation)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const struct p2l_repeatable repeatable = {INSTRUCT, row->by, operation->salt, row->id, row->reference, row->settle_day};
+    struct p2l_repeats repeats;
+    if (!p2l_repeats_find(dealings, &repeatable, &repeats))
+        return 0;
+    for (int i = 0; i < repeats.count; i++) {
+        if (exists(state, INSTRUCTIONS, repeats.ids[i])) {
+            /* require_equal_prices in repeats.py may refuse it for another reason. */
+            if (dealings->rules_version >= GATE_HIDDEN_PRICES_COMPARED && operation->leg_count > 2 && row->own_reference_size == 0)
+                return 0;
+            return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
+        }
+        if (!p2l_is_no_duplicate(state, repeats.ids[i], row->trade_day))
+            return 0;
+    }
+    return p2l_repeats_note(dealings, &repeats);
+}
+
 /* A party instructs a trade, mostly with another one that it names; or a venue what was traded there. */
 static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruction *row,
                         const struct p2l_instruct *operation)
@@ -580,13 +601,7 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
     int is_same;
     if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, NULL, 0, &dealings->rule) != P2L_REASON_OK)
         return 0;
-    if (exists(state, INSTRUCTIONS, row->id)) {
-        /* require_equal_prices in repeats.py may refuse it for another reason. */
-        if (dealings->rules_version >= GATE_HIDDEN_PRICES_COMPARED && operation->leg_count > 2 && row->own_reference_size == 0)
-            return 0;
-        return p2l_decline(&dealings->rule, P2L_REASON_IDENTIFIER_USED, "");
-    }
-    if (!p2l_is_no_duplicate(state, row->id, row->trade_day) ||
+    if (!claim_identifier(dealings, row, operation) ||
         (row->own_reference_size > 0 && !note_new_side(dealings, row, operation)))
         return 0;
     if (row->origin == ORIGIN_VENUE)

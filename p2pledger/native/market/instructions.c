@@ -30,9 +30,9 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
     uint64_t number;
     const uint8_t *bytes;
     size_t start;
-    if (!p2l_read_bytes(reader, 32, &operation->by) || !p2l_read_bytes(reader, 16, &bytes))
+    if (!p2l_read_bytes(reader, 32, &operation->by) || !p2l_read_bytes(reader, 16, &operation->salt))
         return 0;
-    make_id(operation->by, bytes, operation->id);
+    make_id(operation->by, operation->salt, operation->id);
     start = reader->position;
     if (!p2l_read_uint(reader, &number) /* origin */ || !p2l_read_binary(reader, 0, 32, &bytes) /* counterparty */ ||
         !p2l_read_text(reader, 0, SIZE_MAX, &bytes) /* reference */ || !p2l_read_uint(reader, &number) /* trade day */ ||

@@ -14,7 +14,7 @@ enum { P2L_LEGS_MAX = 16, P2L_PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
 
 /* The operation, as it stands in scanned bytes. */
 struct p2l_instruct {
-    const uint8_t *by;
+    const uint8_t *by, *salt;
     struct p2l_span terms;     /* from the origin to the number of legs: the row repeats them */
     uint64_t leg_count, there; /* announced, and brought */
     struct p2l_span legs;      /* these, one behind the other */

@@ -1,7 +1,8 @@
 /* The duplicate check, and the sweep's passes over instructions and retired identifiers.
  *
  * The references are market/sweep.py for a pass and its cost, features/retention/ for the rows that retire, and
- * conditions/retired.py for the identifiers. A pass stops before the first row that it leaves to Python. */
+ * conditions/retired.py and repeats.py for the identifiers.
+ * A pass stops before the first row that it leaves to Python. */
 
 #include "market/trades.h"
 
@@ -66,6 +67,48 @@ int p2l_identifier_remember(struct p2l_state *state, const uint8_t id[32], uint6
     memcpy(entry, id, ID);
     p2l_store32(entry + ID, day < UINT32_MAX ? (uint32_t)day : UINT32_MAX);
     return p2l_packed_add(state, &IDS, entry, p2l_has_trade_records(state) ? RETIRED_MAX_ENTRIES : PACKED_MAX_ENTRIES);
+}
+
+static void make_public_id(const struct p2l_repeatable *operation, uint8_t id[32])
+{
+    enum { SALT_AT = 1 + 32, TAIL_AT = SALT_AT + SALT_SHARED_BYTES };
+    uint8_t named[SALT_AT + 16] = {operation->code}, tail[32];
+    p2l_sha256_tagged("p2pl.ps1", operation->reference.data, operation->reference.size, tail);
+    memcpy(named + 1, operation->by, 32);
+    memcpy(named + SALT_AT, operation->salt, SALT_SHARED_BYTES);
+    memcpy(named + TAIL_AT, tail, sizeof named - TAIL_AT);
+    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, id);
+}
+
+int p2l_repeats_find(const struct p2l_dealings *dealings, const struct p2l_repeatable *operation, struct p2l_repeats *repeats)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const int is_instruction = operation->code == INSTRUCT;
+    uint8_t *const public_id = repeats->ids[1];
+    struct p2l_span row;
+    memcpy(repeats->ids[0], operation->id, 32);
+    repeats->count = 1;
+    repeats->has_row = 0;
+    if (dealings->rules_version < GATE_PRIVATE_IDENTIFIERS || (operation->salt[0] << 8 | operation->salt[1]) != SALT_MARKER)
+        return 1;
+    if (p2l_state_width(state, SHARED) != sizeof repeats->key)
+        return 0;
+    make_public_id(operation, public_id);
+    repeats->count = 2;
+    repeats->has_row = memcmp(public_id, operation->id, 32) != 0;
+    memset(repeats->key, 0, sizeof repeats->key);
+    repeats->key[0] = is_instruction ? PRIVATE_INSTRUCTION_ID : PRIVATE_ID;
+    if (is_instruction)
+        p2l_store32(repeats->key + 1, operation->settle_day < UINT32_MAX ? (uint32_t)operation->settle_day : UINT32_MAX);
+    memcpy(repeats->key + (is_instruction ? 5 : 1), public_id, 32);
+    return !p2l_state_get(state, SHARED, repeats->key, &row);
+}
+
+int p2l_repeats_note(struct p2l_dealings *dealings, const struct p2l_repeats *repeats)
+{
+    uint8_t row[4 + 32] = {0x92, 1, 0xc4, 32};
+    memcpy(row + 4, repeats->ids[0], 32);
+    return !repeats->has_row || p2l_journal_put(&dealings->journal, SHARED, repeats->key, row, sizeof row);
 }
 
 static enum verdict visit_page(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t *key, struct p2l_span row)

@@ -59,6 +59,21 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
 
 /* Whether a new record is dated within the duplicate window, and no retired one had its identifier (retirement.c). */
 int p2l_is_no_duplicate(const struct p2l_state *state, const uint8_t id[32], uint64_t day);
+/* An operation that may repeat another one; see conditions/repeats.py. */
+struct p2l_repeatable {
+    uint8_t code;
+    const uint8_t *by, *salt, *id;
+    struct p2l_span reference;
+    uint64_t settle_day; /* of an instruction */
+};
+/* Its own identifier and its public one, and the row that note_private_id writes. */
+struct p2l_repeats {
+    int count, has_row;
+    uint8_t ids[2][32], key[81];
+};
+/* Both return 0 if that is for Python. */
+int p2l_repeats_find(const struct p2l_dealings *dealings, const struct p2l_repeatable *operation, struct p2l_repeats *repeats);
+int p2l_repeats_note(struct p2l_dealings *dealings, const struct p2l_repeats *repeats);
 /* The two steps of use_identifier in conditions/retired.py. The first returns a reason, and the second a status. */
 int p2l_identifier_check(const struct p2l_state *state, const uint8_t id[32]);
 int p2l_identifier_remember(struct p2l_state *state, const uint8_t id[32], uint64_t time_ms, uint64_t day);

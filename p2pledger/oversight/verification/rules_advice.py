@@ -29,6 +29,7 @@ RISKS: Final = {
     Gate.METERED_APPLICATIONS: "An application's long loop, set or global variable can halt the network.",
     Gate.NUMBERED_WAKE_UPS: "Two equal wake-ups of an application run once.",
     Gate.ONLY_MEMBERS_CALL: "An investor can call an application that is for members.",
+    Gate.PRIVATE_IDENTIFIERS: "A member that guesses the reference and terms of a trade or order can confirm it.",
     Gate.FORMER_KEYS: "A key that was rotated out in another directory can be given to an account again.",
     Gate.CLOSURES_KEEP_RANK: "A queued trade loses its rank if its day is closed before its retry.",
 }

@@ -229,6 +229,7 @@ class Gate(Enum):
     HELD_KEYS = 10, "An approval request or a draft can hold an idempotency key, which no other route can then use."
     EQUAL_STEPS = 10, "A step of an approval request is refused while an equal one is pending in another request."
     HIDDEN_PRICES_COMPARED = 10, "A fill that differs from an entered one only in a hidden price is not a repeat."
+    PRIVATE_IDENTIFIERS = 10, "The ledger recognises a repeat although the last bytes of its derived salt are random."
     CONTRACTS_AGREED_ONCE = 10, "A contract with a `contractID` is refused if its other side has agreed it."
     ESCROWS_CHECK_BENEFICIARY = 10, "An escrow opens only if its beneficiary may receive the units."
 

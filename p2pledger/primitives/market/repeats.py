@@ -7,6 +7,9 @@ The ledger refuses a used identifier, and an identifier follows from the sender 
 from the reference and the terms makes a repeat fail with ``identifier_used``, under every rules version, whichever
 process sends it, and for the duplicate window after its record has retired. These salts must never change.
 
+These are the *public* salts. From rules version 10 on, clients replace their last bytes by random ones before they sign
+(``schema/salts.py``), and the ledger still finds the first record (``market/conditions/repeats.py``).
+
 A reference counts exactly as written, since a firm may number its trades in letters of both cases.
 
 A cancelled instruction keeps its identifier, so each *entry* of the same terms has a number. The view
@@ -28,6 +31,7 @@ from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
+from p2pledger.primitives.schema.salts import MARKER, SHARED_BYTES, public_salt
 from p2pledger.primitives.schema.schemas import Operation
 
 MAX_ENTRIES: Final = 64
@@ -52,6 +56,12 @@ def with_derived_salt(operation: Operation) -> Operation:
     return operation
 
 
+def has_derived_salt(operation: Any) -> bool:
+    """Return whether an operation's salt follows from its reference and terms, whatever its entry and its tail."""
+    derived: Any = with_derived_salt(operation)
+    return derived is not operation and derived.salt[: SHARED_BYTES - 1] == operation.salt[: SHARED_BYTES - 1]
+
+
 def is_named_by_terms(operation: Operation) -> TypeGuard[Instruct]:
     """Return whether an operation is an instruction with a common reference only. An own reference has its own salt."""
     return isinstance(operation, Instruct) and bool(operation.reference) and not operation.own_reference
@@ -66,7 +76,8 @@ def entry_salt(instruction: Instruct, number: int = 0) -> bytes:
     fees = omitted_payments(instruction)
     legs = sorted((leg.giver, leg.taker, leg.asset, 0 if leg in fees else leg.amount) for leg in instruction.legs)
     days = instruction.trade_day, instruction.settle_day
-    return _salt_of("instruction", instruction.reference, *days, tuple(legs), number)
+    terms = instruction.reference, *days, tuple(legs)
+    return _salt_of("instruction", *terms, reference=instruction.reference, number=number)
 
 
 def omitted_payments(instruction: Instruct) -> set[Leg]:
@@ -82,7 +93,7 @@ def private_prices(instruction: Instruct) -> set[Leg]:
 def announcement_salt(announcement: Operation, number: int) -> bytes:
     """Return the salt of a corporate action, offering or vote. ``number`` counts equal ones that were withdrawn."""
     terms = [field.encode(getattr(announcement, field.name)) for field in announcement.form if field.name != "salt"]
-    return _salt_of("announcement", announcement.code, tuple(terms), number)
+    return _digest_of("announcement", announcement.code, tuple(terms), number)[:16]
 
 
 def _payments(instruction: Instruct) -> set[Leg]:
@@ -128,11 +139,12 @@ def _largest(legs: Sequence[Leg], group_of: Callable[[Leg], bytes]) -> set[Leg]:
 
 def _order_salt(order: EnterTradingOrder) -> bytes:
     """The expiry does not count, since a repeated call computes it anew from a duration."""
-    return _salt_of("order", order.reference, order.account, order.book, int(order.side), order.quantity, order.price)
+    terms = order.account, order.book, int(order.side), order.quantity, order.price
+    return _salt_of("order", order.reference, *terms, reference=order.reference)
 
 
 def mirror_id(contract: AgreeContract) -> bytes:
-    """Return the identifier that a contract has if its other side agrees it; empty unless its salt is derived."""
+    """Return the identifier that a contract has if its other side agrees it; empty unless its salt is public."""
     return object_id(contract.code, contract.other, contract.salt) if contract.salt == _contract_salt(contract) else b""
 
 
@@ -164,5 +176,12 @@ def _seizure_salt(order: Order) -> bytes:
     return _salt_of("seizure", order.document, int(order.power), *scope, order.target)
 
 
-def _salt_of(*terms: Value) -> bytes:
-    return sha256(b"p2pledger repeat\0" + encode(terms)).digest()[:16]
+def _salt_of(*terms: Value, reference: str = "", number: int = 0) -> bytes:
+    """An entry's number changes only the digest's last byte, so that one hash can verify the salt of any entry."""
+    head = bytearray(MARKER + _digest_of(*terms))
+    head[SHARED_BYTES - 1] ^= number
+    return public_salt(bytes(head), reference)
+
+
+def _digest_of(*terms: Value) -> bytes:
+    return sha256(b"p2pledger repeat\0" + encode(terms)).digest()

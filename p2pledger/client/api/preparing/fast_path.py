@@ -39,6 +39,7 @@ from p2pledger.client.api.preparing.own_sides import (
     with_leg_count,
 )
 from p2pledger.client.api.preparing.prefixes import is_full_id
+from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.preparing.references import account_prefixes, lookup_plan
 from p2pledger.client.api.preparing.resolver import Resolver
 from p2pledger.client.api.reading.shared_reads import READ_AHEAD_TTL_S, ReadAhead, ReadRequest
@@ -59,6 +60,7 @@ from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.amendments import TermVersions, with_guard
 from p2pledger.primitives.schema.fields import Account
+from p2pledger.primitives.schema.salts import has_public_salt
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import parse_amount
 from p2pledger.primitives.text.typed_text import ignore_note
@@ -303,6 +305,8 @@ class FastPath:
                 for at, (name, fields) in enumerate(call):
                     if name in WITH_MARKET_DEFAULTS and built:
                         built.operations[at] = await defaults.apply(self._client, built.operations[at], fields)
+                if built and any(map(has_public_salt, built.operations)):
+                    built.operations[:] = await with_private_salts(self._client, built.operations)
             except InvalidInput:  # The general path raises it again, for this caller alone.
                 prepared[number] = None
 

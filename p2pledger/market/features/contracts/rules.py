@@ -9,6 +9,7 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, Event, State
@@ -50,7 +51,6 @@ from p2pledger.primitives.market.contracts import (
     ReleaseCollateral,
     SecureContract,
 )
-from p2pledger.primitives.market.repeats import mirror_id
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
@@ -100,12 +100,15 @@ class AgreeContractRule:
             raise Refused(Reason.SAME_ACCOUNT)
         for account in (operation.other, *operation.publishers):
             require_account(books, account)
-        if books.row(ContractRow, ContractRow.key(operation.id)) is not None:
-            raise Refused(Reason.IDENTIFIER_USED)
-        require_not_retired(books, operation.id)
+        for earlier in operation.id, *repeated_ids(books, block, operation):
+            if books.row(ContractRow, ContractRow.key(earlier)) is not None:
+                raise Refused(Reason.IDENTIFIER_USED)
+            require_not_retired(books, earlier)
+        note_private_id(books, block, operation)
         with validating_terms():
             terms = Terms.decode(operation.terms, block.rules_version)
-            if block.has(Gate.CONTRACTS_AGREED_ONCE) and (mirror := mirror_id(operation)):
+            has_mirrors = block.has(Gate.CONTRACTS_AGREED_ONCE)
+            for mirror in repeated_ids(books, block, operation, operation.other) if has_mirrors else ():
                 if books.row(ContractRow, ContractRow.key(mirror)) is not None:
                     raise Refused(Reason.IDENTIFIER_USED, f"its other side has agreed it as {mirror.hex()[:16]}")
                 require_not_retired(books, mirror)

@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.concerns import is_concerned
 from p2pledger.market.conditions.holders import until_counted
+from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.features.exchange.checks import (
     asset_being_counted,
@@ -129,8 +130,10 @@ class EnterTradingOrderRule:
         require_tradable(books, row)
         if asset := asset_being_counted(books, row):
             raise until_counted(books, asset)
-        if open_order(books, identifier) or finished_order(books, block.time_ms, identifier):
-            raise Refused(Reason.IDENTIFIER_USED)
+        for earlier in identifier, *repeated_ids(books, block, operation):
+            if open_order(books, earlier) or finished_order(books, block.time_ms, earlier):
+                raise Refused(Reason.IDENTIFIER_USED)
+        note_private_id(books, block, operation)
         ticker, price = book.ticker, _limit_of(operation, row)
         _require_sound(books, block, operation, row)
         block.effort.is_unusual |= row.value_of(operation.quantity, price) > U64_MAX

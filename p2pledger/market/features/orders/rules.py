@@ -43,6 +43,7 @@ from p2pledger.market.conditions.reorganisations import (
     must_wait,
     old_units_until_ms,
 )
+from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.containment import suppress_rule_errors
 from p2pledger.market.feature import Catalogue
@@ -99,9 +100,11 @@ class OrderRule:
         permissions.require(books, block, operation.authority, operation.code, asset=asset, amount=operation.quantity)
         require_approver(books, operation.authority, operation.approver)
         identifier = operation.id
-        if books.row(OrderRow, identifier) is not None:
-            raise Refused(Reason.IDENTIFIER_USED)
-        require_not_retired(books, identifier)
+        for earlier in identifier, *repeated_ids(books, block, operation):
+            if books.row(OrderRow, earlier) is not None:
+                raise Refused(Reason.IDENTIFIER_USED)
+            require_not_retired(books, earlier)
+        note_private_id(books, block, operation)
         for moment in (operation.expires_ms, operation.appeal_until_ms):
             if moment and moment < block.time_ms:
                 raise Refused(Reason.ORDER_EXPIRED)

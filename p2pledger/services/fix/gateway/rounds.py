@@ -37,7 +37,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from decimal import Decimal
 from hashlib import sha256
-from typing import Final
+from typing import Final, cast
 
 import trio
 
@@ -47,6 +47,7 @@ from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
 from p2pledger.client.api.features.executions import Executions
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.preparing.own_sides import correction_if_rejected, fetch_side_status
+from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.bundling import Unsigned
 from p2pledger.client.api.sending.outbox import OutboxEntry
@@ -332,8 +333,10 @@ class Rounds:
         if Tag.TrdMatchID not in report and entry.status == "new":
             return made
         if report.header.flag(Tag.PossDupFlag) or report.header.flag(Tag.PossResend):
-            return replace(made, salt=entry_salt(made))  # Its original may be the one that was cancelled.
-        return await as_next_entry(self._market.client, made, entry)
+            made = replace(made, salt=entry_salt(made))  # Its original may be the one that was cancelled.
+        else:
+            made = await as_next_entry(self._market.client, made, entry)
+        return cast("Instruct", (await with_private_salts(self._market.client, [made]))[0])
 
     async def _correction(self, request: Request) -> Operation:
         """Build the correction of a side that is rejected or in doubt, from a later report with its TradeReportID."""

@@ -5,14 +5,16 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from p2pledger import InvalidInput, Reason, sync
+from p2pledger import InvalidInput, P2PLedgerError, Reason, sync
 from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.market.conditions.repeats import PrivateId
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
-from p2pledger.primitives.market.repeats import entry_salt
+from p2pledger.primitives.market.repeats import entry_salt, with_derived_salt
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.notation.options import options_for
 from tests.cli.conftest import p2pledger as p2pledger
+from tests.cluster import loans
 
 SELLER, BUYER, VENUE, BOND, CASH = "broker-1", "broker-2", "EXCHANGE", "CND100000017@CSDC", "CNY@ICBC"
 RETENTION = {"retention_days": 1, "duplicate_window_days": 30}
@@ -144,6 +146,20 @@ def test_an_order_with_a_reference_enters_once(market):
     assert [each.code for each in outcomes] == [Reason.OK, Reason.IDENTIFIER_USED, *[Reason.OK] * 4]
 
 
+def test_orders_and_contracts_get_private_salts(market, p2pledger, tmp_path):
+    ledger, place = market.ledger, ("-d", market.cluster.directory)
+    ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    ledger.do("set_book_phase", book="B", phase="continuous").check()
+    (path := tmp_path / "loan.json").write_text(json.dumps(loans.loan(principal="100") | {"contractID": "L-1"}))
+    ledger.sell(SELLER, "B", 5, price="10", reference="S-1").check()
+    assert p2pledger("book", "sell", SELLER, "B", 5, "--price", 10, "--reference", "S-2", *place).code == 0
+    assert p2pledger("contract", "agree", path, "--by", SELLER, "--with", BUYER, *place).code == 0
+    terms = Terms.read(loans.loan(principal="100") | {"contractID": "L-2"}).encode()
+    ledger.do("agree_contract", by=SELLER, other=BUYER, terms=terms).check()
+    page = ledger.client.rows(PrivateId.table, after=PrivateId.key(), limit=5)
+    assert sum(key[0] == PrivateId.kind for key, _ in page.lines) == 4
+
+
 def test_the_salt_is_fixed_and_does_not_betray_a_fee():
     seller, buyer, venue, cash = b"s" * 32, b"b" * 32, b"v" * 32, asset_id(CASH)
 
@@ -152,7 +168,7 @@ def test_the_salt_is_fixed_and_does_not_betray_a_fee():
         return entry_salt(Instruct(venue, bytes(16), Origin.VENUE, b"", "V", 20_000, 20_002, "", 0, 3, legs))
 
     assert salt(500, 1) == salt(500, 2) != salt(501, 1)
-    assert salt(500, 1).hex() == "d9f63f5efe37e59781dbad2e8866d8aa"
+    assert salt(500, 1).hex() == "d51e42c7611bce200d4504d86c93e654"
 
 
 def test_a_contract_with_the_same_id_and_terms_is_a_repeat(market, p2pledger, tmp_path):
@@ -210,3 +226,24 @@ def test_nor_is_it_in_the_same_bulk_call(market):
 
     outcomes = market.ledger.each_of([fill(100), fill(101), fill(100), fill(101)])
     assert sorted(each.reason.title for each in outcomes) == ["identifier_used", "ok", "terms_differ", "terms_differ"]
+
+
+def test_no_interface_makes_a_record_whose_identifier_follows_from_its_terms(market, p2pledger):
+    ledger, place = market.ledger, ("-d", market.cluster.directory)
+    made = [market.enter(VENUE, "G-1").check().made]
+    made += [
+        each.check().made for each in ledger.each_of([("instruct", market.fields(VENUE, f"G-{x}")) for x in (2, 3)])
+    ]
+    made.append(ledger.submit(ledger.sign(ledger.draft("instruct", **market.fields(VENUE, "G-4")))).check().made)
+    fields = market.fields(VENUE, "G-5")
+    words = options_for("instruct", fields | {"legs": "; ".join(fields["legs"])})
+    assert p2pledger("instruction", "enter", *words, *place).code == 0
+    again = p2pledger("instruction", "enter", *words, *place)
+    assert (again.code, "is pending" in again.talk + again.data) == (1, True)
+    for number in range(1, 6):
+        drafted = ledger.draft("instruct", **market.fields(VENUE, f"G-{number}")).transaction.operations[0]
+        guess = with_derived_salt(drafted).id
+        assert guess.hex() not in made
+        with pytest.raises(P2PLedgerError) as refusal:
+            ledger.client.instruction(guess)
+        assert refusal.value.code == "unknown_instruction"

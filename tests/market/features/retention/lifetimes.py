@@ -87,7 +87,7 @@ DEPENDANTS = {
     "contracts": "ContractOf",
     "corporate actions": "ActionOf Reorganisation",
     "ballots": "Tally Ballot VoteOf",
-    "retention": "PieceOf",
+    "retention": "PieceOf PrivateInstructionId",
     "cross_ledger": "VoteRow",
     "rscoin": "RedeemedNote",
     "offerings": "CampaignRow Subscription Subscriber",

@@ -39,7 +39,9 @@ class Repeated(Refused):
         self.repeated = repeated
 
 
-def require_equal_prices(books: Books, block: BlockContext, operation: Instruct, entered: InstructionRow) -> None:
+def require_equal_prices(
+    books: Books, block: BlockContext, operation: Instruct, identifier: bytes, entered: InstructionRow
+) -> None:
     """Refuse with ``terms_differ`` a fill that has a used identifier only because its salt omits a hidden price.
 
     A job that may run twice would take ``identifier_used`` for done. A hidden price needs a third leg.
@@ -47,7 +49,7 @@ def require_equal_prices(books: Books, block: BlockContext, operation: Instruct,
     if not block.has(Gate.HIDDEN_PRICES_COMPARED) or not is_named_by_terms(operation):
         return
     if 2 < operation.leg_count == entered.leg_count <= LEGS_IN_BASE_COST:
-        new = set(operation.legs) - {Leg(x.giver, x.taker, x.asset, x.amount) for x in legs_of(books, operation.id)}
+        new = set(operation.legs) - {Leg(x.giver, x.taker, x.asset, x.amount) for x in legs_of(books, identifier)}
         if new and new <= omitted_payments(operation) and new & private_prices(operation):
             raise Refused(Reason.TERMS_DIFFER, "another price: give this fill its own reference")
 

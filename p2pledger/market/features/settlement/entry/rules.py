@@ -16,6 +16,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.programs import is_program
+from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
@@ -127,10 +128,12 @@ class InstructRule:
         permissions.require(books, block, operation.by, operation.code)
         require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
         identifier = operation.id
-        if (entered := books.row(InstructionRow, identifier)) is not None:
-            require_equal_prices(books, block, operation, entered)
-            raise Refused(Reason.IDENTIFIER_USED)
-        require_not_retired(books, identifier)
+        for earlier in identifier, *repeated_ids(books, block, operation):
+            if (entered := books.row(InstructionRow, earlier)) is not None:
+                require_equal_prices(books, block, operation, earlier, entered)
+                raise Refused(Reason.IDENTIFIER_USED)
+            require_not_retired(books, earlier)
+        note_private_id(books, block, operation)
         if block.has(Gate.FIRMS_MATCH):
             operation = _with_implied_counterparty(books, block, operation)
             if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:

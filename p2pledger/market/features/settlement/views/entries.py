@@ -6,15 +6,16 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.repeats import repeated_ids
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, principal_of
 from p2pledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt, is_named_by_terms
-from p2pledger.primitives.names import object_id
 from p2pledger.primitives.responses.matching import SUCCEEDED, InstructionEntries, InstructionEntry
 
 _MAX_COMPARED: Final = 256
@@ -35,7 +36,8 @@ def instruction_entries(read: Reading, fields: Fields) -> InstructionEntries:
 def _find_entry(read: Reading, instruction: Instruct) -> InstructionEntry:
     books, last = read.books, InstructionEntry(0, "new", b"")
     for number in range(MAX_ENTRIES):
-        identifier = object_id(Instruct.code, instruction.by, entry_salt(instruction, number))
+        entry = replace(instruction, salt=entry_salt(instruction, number))
+        *_, identifier = entry.id, *repeated_ids(books, read.block, entry)
         row = books.row(InstructionRow, identifier)
         if row is not None and not _has_ended_without_effect(books, identifier, row):
             return InstructionEntry(number, "entered", identifier)
