@@ -56,7 +56,8 @@ def test_finality_runs_flows(p2pledger_process, tmp_path):
 def cluster(tmp_path_factory):
     members = [*registry.Registry.workload_members, MemberPlan("ZKB", ("bank",), "ZKB")]
     directory = tmp_path_factory.mktemp("registry")
-    with sync.Cluster(1, application=f"{FILE}:Registry", members=members, directory=directory) as running:
+    options = {"members": members, "directory": directory, "overrides": {"starts_closed": 1}}
+    with sync.Cluster(1, application=f"{FILE}:Registry", **options) as running:
         running.open_ledger([AssetPlan(registry.CASH, AssetKind.MONEY, 2, "Franc")], {(registry.CASH, "Mill"): 10**6})
         yield running
 
@@ -66,7 +67,8 @@ def test_load_calls_a_running_network(cluster, p2pledger_process, tmp_path):
     done = p2pledger_process(*words, *SHORT)
     assert done.code == 0
     sales = {row["kind"]: row["transactions"] for row in done.values["kinds"]}["buy"]
-    assert cluster.ledger("Mill").query("takings").value == registry.PRICE * sales
+    with sync.connect(cluster.directory) as operator:
+        assert operator.query("takings").value == registry.PRICE * sales
 
 
 def test_two_loads_of_single_calls_use_funded_signers_and_new_numbers(p2pledger_process, tmp_path):

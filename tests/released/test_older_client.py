@@ -1,5 +1,6 @@
 """Clients and nodes of this release and of the previous one do business with each other, or refuse by name."""
 
+import json
 import os
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import pytest
 
 from p2pledger import RequestFailed, sync
 from p2pledger.primitives.chain.versions import NEWEST_RULES
+from tests.market.features.applications.files import write
 from tests.released.history import RELEASED, environment_of, program_of
 
 PAYMENT = "broker-1", "broker-2", "CNY@ICBC", 1
@@ -69,3 +71,35 @@ def test_a_node_of_0_7_0_serves_this_client_and_refuses_the_newer_views_by_name(
             assert caught.value.code == "unknown_view"
     finally:
         run_old("cluster", "down")
+
+
+COUNTER = """
+class App(Application):
+    @transaction
+    def add(self, ctx: Context, number: int) -> int:
+        total = ctx.store["total"] = ctx.store.get("total", 0) + number
+        ctx.emit("added", number=number)
+        return total
+
+    @query
+    def total(self, ctx: Context) -> int:
+        return ctx.store["total"]
+"""
+
+
+@pytest.mark.slow
+def test_a_client_of_0_7_0_uses_an_application_of_a_closed_network_under_both_rules(p2pledger, tmp_path):
+    options = {"application": write(tmp_path / "counter.py", COUNTER), "holdings": {"EUR@BANK": 1}}
+    options |= {"members": ["broker-1", "broker-2"], "overrides": {"epoch_blocks": 16, "starts_closed": 1}}
+    with sync.Cluster(1, processes=False, index=False, rules=9, **options) as cluster:
+
+        def run_old(*words):
+            done = run_client(program_of(RELEASED[-1]), cluster.directory, "application", *words, "--json")
+            assert done.returncode == 0, done.stderr
+            return json.loads(done.stdout)
+
+        assert run_old("call", "add", "number=2", "--by", "broker-1")["value"] == 2
+        assert p2pledger("network", "rules", "upgrade", "--wait", "-d", cluster.directory).code == 0
+        assert run_old("call", "add", "number=3", "--by", "broker-1")["value"] == 5
+        assert run_old("query", "total")["value"] == 5
+        assert [each["fields"] for each in run_old("events")["events"]] == [{"number": 2}, {"number": 3}]

@@ -22,6 +22,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication, CallPayment
 from p2pledger.primitives.market.approvals import AddApprovalStep, ExecuteApproved, RequestApproval, step_digest
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, StampDraft, encode_operations
+from p2pledger.primitives.market.orders import StopMarket
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names
@@ -438,3 +439,18 @@ def test_composed_calls_settle_once_as_simulated_and_are_read_at_any_height(seed
             desk.freeze_or_release()
     desk.stage.add_up()
     assert desk.seen.keys() == {"direct", "file", "posting", "request", "refused", "repeat"}
+
+
+def test_a_market_stop_refuses_composed_calls_as_simulated_and_leaves_queries():
+    desk, by = Desk(0), CALLERS[0]
+    deposits = [CallApplication(account(by), "move", encode_value({"units": 5}), (CallPayment(SHARE, 5),))] * 2
+    desk.do(deposits, by)
+    _, routed = desk.route([*deposits, StampDraft(bytes(16), desk.stage.now_ms)], by)
+    shares = desk.holdings(SHARE)
+    stop = StopMarket(account("regulator"), account("court"), bytes(16), desk.stage.now_ms + DAY_MS)
+    desk.do(stop, "regulator", "court")
+    assert simulate_calls(desk.reading(by), (encode_operations(deposits), 0, b"")).code == Reason.MARKET_STOPPED
+    assert [desk.send(each, by).reason for each in (deposits, routed)] == [Reason.MARKET_STOPPED] * 2
+    assert desk.holdings(SHARE) == shares
+    journal = response_of(desk.reading(by), "application_query", ("journal", encode_value({"before": 9})))
+    assert decode_value(journal.value) == [10, 5]
