@@ -81,7 +81,8 @@ from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import REPEAT_REFUSALS, Surcharges
-from p2pledger.market.features.applications.rules import forget_results, open_caller_account
+from p2pledger.market.features.applications.results import forget_results
+from p2pledger.market.features.applications.rules import open_caller_account
 from p2pledger.market.features.applications.trial_runs import run_trial
 from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead

@@ -757,7 +757,7 @@ class ReliableSubmitter(Submissions):
 
 
 def idempotency_conflict_error(once: str, why: str = "") -> InvalidInput:
-    hint = "Give each transaction its own idempotency key"
+    hint = "Give each transaction its own idempotency key. If that one was a draft of the same business, it is done"
     return InvalidInput(
         f"the idempotency key {once!r} was already used for a different transaction",
         why=why,

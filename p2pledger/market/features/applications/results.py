@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger import core
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
 from p2pledger.market.features.idempotency.rules import lifetime_ms
 from p2pledger.market.rule import BlockContext
@@ -15,6 +17,7 @@ from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft
 from p2pledger.primitives.text.dates import DAY_MS
 
 _RESULT_LIFETIME_MS: Final = 300_000
+_MAX_FORGOTTEN_BLOCKS: Final = 64
 _ROUTES: Final = ExecuteApproved, ExecuteDraft
 
 
@@ -40,3 +43,15 @@ def read_results(books: Books, height: int, transaction: bytes) -> list[CallResu
     brief = books.rows(CallResultRow, CallResultRow.prefix(*name))
     keyed = books.rows(KeyedResultRow, KeyedResultRow.prefix(*name))
     return [row for _, row in brief] or [row for _, row in keyed]
+
+
+def forget_results(branch: core.Branch, block: BlockContext, limit: int) -> None:
+    """Delete up to ``limit`` expired results of each kind, the oldest first."""
+    for kind in CallResultRow, KeyedResultRow:
+        expired_ms = block.time_ms - result_lifetime_ms(Books(branch), block, is_keyed=kind is KeyedResultRow)
+        left = limit
+        for _ in range(_MAX_FORGOTTEN_BLOCKS):
+            oldest = branch.scan(Table.PROGRAMS, kind.prefix(), limit=1)
+            if not (left and oldest and kind.decode(oldest[0][1]).time_ms < expired_ms):
+                break
+            left -= branch.delete_prefix(Table.PROGRAMS, oldest[0][0][:9], left)

@@ -1,19 +1,17 @@
-"""The rule of a call, and the results that it keeps for the caller."""
+"""The rule of a call."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Account, Table
+from p2pledger.engine.ledger.tables import Account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import is_member
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.features.applications.context import move_payment
-from p2pledger.market.features.applications.results import keep_result, result_lifetime_ms
-from p2pledger.market.features.applications.rows import CallResultRow, KeyedResultRow
+from p2pledger.market.features.applications.results import keep_result
 from p2pledger.market.features.applications.running import CALL_STEPS, MethodFailed, bind_call, code_in_force, run
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.applications.metering.meter import Meter
@@ -25,7 +23,6 @@ from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 
-_MAX_FORGOTTEN_BLOCKS: Final = 64
 _SHARED_STEPS: Final = "the calls of a transaction share one call's steps"
 
 
@@ -113,15 +110,3 @@ def open_caller_account(books: Books, signed: SignedTransaction, block: BlockCon
         for key in signed.signers:
             if account_of_key(key) == payer:
                 books.put_account(payer, Account(Policy.of(key)))
-
-
-def forget_results(branch: core.Branch, block: BlockContext, limit: int) -> None:
-    """Delete up to ``limit`` expired results of each kind, the oldest first."""
-    for kind in CallResultRow, KeyedResultRow:
-        expired_ms = block.time_ms - result_lifetime_ms(Books(branch), block, is_keyed=kind is KeyedResultRow)
-        left = limit
-        for _ in range(_MAX_FORGOTTEN_BLOCKS):
-            oldest = branch.scan(Table.PROGRAMS, kind.prefix(), limit=1)
-            if not (left and oldest and kind.decode(oldest[0][1]).time_ms < expired_ms):
-                break
-            left -= branch.delete_prefix(Table.PROGRAMS, oldest[0][0][:9], left)
