@@ -261,6 +261,6 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     if entry := genesis.application:
         print(f"application {entry.name} {entry.digest.hex()}, called by {entry.callers}, in Python {entry.python}")
         if genesis.parameters.starts_closed:
-            print("queries     only members with a node, regulators and auditors read the application's state")
+            print("queries     members run those for their caller; nodes, regulators and auditors read everything")
     print(f"parameters  {', '.join(changed) or 'the defaults'}")
     print(f"genesis     {genesis.hash.hex()}")

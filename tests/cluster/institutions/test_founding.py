@@ -16,6 +16,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cluster.institutions.market import Market, ok, p2pledger
 from tests.engine.network import small_network
+from tests.market.features.applications.files import CACHED, write
 
 NAMES = ["Alpha", 'Bank "B"', "中央结算"]
 
@@ -179,3 +180,9 @@ def test_thirty_banks_from_one_file_take_turns_and_need_21(market: Market, monke
     network.run(20_000)
     assert first.node.transactions_final == stuck + 1
     assert len({network.peers[number].status().state_root for number in (0, tenth, *up)}) == 1
+
+
+def test_the_summary_says_who_queries_a_closed_application(market: Market) -> None:
+    market.init("A", "--role", "bank")
+    market.draft(["A"], "--application", write(market.home / "app.py", CACHED), "--accept-risk")
+    assert "members run those for their caller" in p2pledger("network", "genesis", "show", market.founding).data
