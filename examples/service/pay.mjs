@@ -47,7 +47,7 @@ const [instrument, register] = asset.split("@");
 const transfer = [1, hex(source), hex(target), join(instrument.padEnd(12, "\0"), register.padEnd(4, "\0")), BigInt(units)];
 // From rules version 10 on, a draft ends with a stamp: operation 49, with a salt, a time and no idempotency key. It moves nothing.
 const rest = file.subarray(file.indexOf(encode(transfer)) + encode(transfer).length);
-const stamps = rest[0] === 0x96 && rest[1] === 49 ? [[49, rest.subarray(4, 20), rest.readBigUInt64BE(21), hex(""), hex(""), []]] : [];
+const stamps = rest[0] === 0x97 && rest[1] === 49 ? [[49, rest.subarray(4, 20), rest.readBigUInt64BE(21), hex(""), hex(""), [], 0]] : [];
 const fee = BigInt(draft.max_fee);
 const body = encode([1, hex(network_id), BigInt(draft.valid_until), salt, hex(source), fee, [transfer, ...stamps]]);
 const id = createHash("sha256").update(join("p2pl.tx1", body)).digest();

@@ -77,7 +77,7 @@ EDITS = (
         "examples/service/pay.mjs",
         "fee, [transfer]]);",
         "fee, [transfer, stamp(file.subarray(file.indexOf(encode(transfer)) + encode(transfer).length))]]);\n"
-        "function stamp(bytes) { return [49, bytes.subarray(4, 20), bytes.readBigUInt64BE(21), hex('')]; }",
+        "function stamp(at) { return [49, at.subarray(4, 20), at.readBigUInt64BE(21), hex(''), hex(''), [], 0]; }",
     ),
 )
 
