@@ -155,12 +155,11 @@ def _contract_salt(contract: AgreeContract) -> bytes:
     """
     try:
         _, pairs = cast("Any", decode(contract.terms, limit_bytes=len(contract.terms), what="contract"))
-        terms, common = dict(pairs), _without_viewpoint(pairs)
+        terms, sides = dict(pairs), (contract.by, contract.other)
+        first, second = reversed(sides) if terms.get("contractRole") in SECOND_ROLES else sides
+        return _salt_of("contract", first, second, _without_viewpoint(pairs)) if "contractID" in terms else b""
     except (PeerFault, LookupError, TypeError, ValueError):
         return b""
-    sides = contract.by, contract.other
-    first, second = reversed(sides) if terms.get("contractRole") in SECOND_ROLES else sides
-    return _salt_of("contract", first, second, common) if "contractID" in terms else b""
 
 
 def _without_viewpoint(pairs: Any) -> Value:

@@ -7,6 +7,7 @@ from itertools import product
 import pytest
 
 from p2pledger.market.conditions.repeats import PrivateId, PrivateInstructionId
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repeats import entry_salt, with_derived_salt
@@ -143,4 +144,21 @@ def test_the_row_of_a_regulatory_order_outlasts_its_retirement():
     world.pass_days(4)
     world.refuse("identifier_used", private(FREEZE), *signers, rule="by a retired record")
     world.pass_days(7)
+    assert rows(world) == [0, 0]
+
+
+@pytest.mark.parametrize("depth", [12, 13, 14])
+def test_deeply_nested_terms_under_a_used_salt_are_refused_as_malformed(depth):
+    world = founded()
+    world.do(first := private(LOAN), "alice", "bob")
+    nested = b"\x92\x01\x92" + encode(("contractID", "L-1")) + b"\x92\xa1z" + b"\x91" * depth + b"\x01"
+    second = replace(LOAN, terms=nested)
+    world.refuse("bad_contract", private(second, first.salt), "alice", "bob")
+
+
+def test_a_refused_order_or_instruction_leaves_no_row():
+    world = listed()
+    unfunded, unfilled = replace(BID, quantity=10**12), replace(BID, time_in_force=TimeInForce.FOK)
+    refused = map(private, (unfunded, unfilled, replace(SALE, counterparty=b"x" * 32)))
+    assert titles(world, ["alice"], *refused) == ["insufficient_free", "not_filled", "unknown_account"]
     assert rows(world) == [0, 0]
