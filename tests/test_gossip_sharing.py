@@ -8,8 +8,8 @@ import trio
 
 from p2pledger import gossip
 from p2pledger.primitives.errors import InvalidInput
+from tests.gossip_nodes import MIB, chain, on_both_loops, take
 from tests.polling import await_until
-from tests.test_gossip import MIB, chain, on_both_loops, take
 
 
 class Line:

@@ -7,38 +7,9 @@ import pytest
 from p2pledger.engine.gossip.control import BodyAnswer, BodyState
 from p2pledger.engine.gossip.envelope import LARGE_MESSAGE_BYTES, Envelope
 from p2pledger.primitives.chain.messages import Payload
+from tests.engine.gossip.large_messages import SIZE, chain, diamond, frame, stop_when_drained, subscribe
 from tests.engine.gossip.network import Network, discovered, inject, linked
 from tests.sizes import sized
-
-SIZE = 200_000
-
-
-def frame(number=0, size=SIZE):
-    return b"%-8d" % number + bytes(size - 8)
-
-
-def subscribe(*nodes):
-    for node in nodes:
-        node.topics.add("frames")
-
-
-def chain(count, seed=0):
-    network = Network(seed)
-    return network, linked(network, count, 1)
-
-
-def diamond(**options):
-    """An origin and a subscriber, between which are a near relay and a far one."""
-    network = Network(delay_ms=(1, 1))
-    origin = network.add()
-    near = network.add(peers=[origin], **options)
-    subscriber = network.add(peers=[near])
-    network.run(1)
-    network.delay_ms = 40, 40
-    far = network.add(peers=[origin, subscriber])
-    network.run(2)
-    subscribe(subscriber)
-    return network, origin, near, far, subscriber
 
 
 @pytest.mark.parametrize("seed", sized(range(2), full=range(20)))
@@ -172,14 +143,6 @@ def test_a_lenient_path_supplies_what_a_relay_has_rejected():
     network.publish(origin, frame(), topic="frames")
     network.run(2)
     assert (list(subscriber.delivered), near.counters.rejected, subscriber.counters.withheld) == ([frame()], 1, 0)
-
-
-def stop_when_drained(network, origin):
-    origin.mesh.stop(network.now_ms)
-    network._apply_effects(origin)
-    while not origin.mesh.draining.is_idle or origin.mesh.links.unanswered_pings:
-        network.run(0.001)
-    network.kill(origin)
 
 
 @pytest.mark.parametrize("seed", sized(range(2), full=range(20)))

@@ -11,8 +11,8 @@ from p2pledger.engine.gossip.links import to_payloads
 from p2pledger.engine.network.events import Received, SessionClosed
 from p2pledger.primitives.chain.messages import Payload
 from p2pledger.primitives.keys import Keypair
+from tests.engine.gossip.large_messages import SIZE, chain, diamond, frame, stop_when_drained, subscribe
 from tests.engine.gossip.network import WALL_MS, Network, inject, linked
-from tests.engine.gossip.test_bodies import SIZE, chain, diamond, frame, stop_when_drained, subscribe
 from tests.sizes import sized
 
 
