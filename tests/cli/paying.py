@@ -13,6 +13,7 @@ from pathlib import Path
 from typer.testing import CliRunner
 
 from p2pledger import Draft, sync
+from p2pledger.application import Call
 from p2pledger.cli.app import app
 from p2pledger.client.api.sending.submissions import Submissions
 from p2pledger.client.confidential import messages
@@ -25,6 +26,7 @@ from p2pledger.services.relay.terms import save_terms
 from p2pledger.services.rscoin.committee import Committee
 from tests.client.api.market_calls import BOND, CASH, transfer_call
 from tests.cluster.loans import after, loan
+from tests.market.features.applications.probe import Probe
 from tests.polling import wait_until
 from tests.services.relay.linked_trades import SALE
 
@@ -197,6 +199,8 @@ def redeemed_notes(ledger, _):
 
 
 _ESCROW_WORDS = " ".join(f"{name}={value}" for name, value in ESCROW_TERMS.items())
+_PAY = {"EUR@BANK": "20"}
+_TAKE_TWICE = [Call("take", units=20, pay=_PAY)] * 2
 COMMANDS = {
     "tx transfer": Way(f"{A} {B} {BOND} 1"),
     "tx transfer --for-approval": Way(f"{A} {B} {BOND} 1 --reference @", lambda *_: new_name(), needs_key=True),
@@ -281,6 +285,11 @@ CALLS = {
     "approve": Way(lambda x, identifier, _: x.approve(x.approval(identifier)), request),
     "call": Way(
         lambda x, _, key: x.call("take", by=A, units=100, pay={"EUR@BANK": "100"}, once=key), None, "application"
+    ),
+    "app": Way(lambda x, _, key: x.app(Probe, by=A, pay=_PAY, once=key).take(20), None, "application"),
+    "call_all": Way(lambda x, _, key: x.call_all(_TAKE_TWICE, by=A, once=key), None, "application"),
+    "draft_calls": Way(
+        lambda x, _, key: x.submit(x.sign(x.draft_calls(_TAKE_TWICE, by=A, once=key))), None, "application"
     ),
     "deploy_program": Way(lambda x, _, key: x.deploy_program(A, ESCROW, ESCROW_TERMS, allow=f"5 {CASH}", once=key)),
     "call_program": Way(

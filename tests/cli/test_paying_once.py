@@ -59,7 +59,7 @@ PAYS_NOBODY = """
     fix init, fix password, fix reload, fix echo, repo show, contract example, contract show, contract diff,
     contract text, contract check, contract status, program new, program read, program show, program trace,
     program verify, program publish, application show, application query, application install, application upgrade,
-    application python,
+    application python, application result,
     link up, link down, link terms, link show, link status, link describe, link propose, link vote, confidential key,
     confidential serve, confidential open, confidential verify, confidential audit, confidential lodge,
     confidential enable, confidential replace-key, confidential freeze, confidential release, market credit check,
