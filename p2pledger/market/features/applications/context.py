@@ -8,6 +8,7 @@ first requires enough stack, so that the ledger's code never exhausts it.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Final, NoReturn, TypeAlias, cast
 
@@ -47,6 +48,7 @@ from p2pledger.primitives.applications.value_types import TypeMismatch
 from p2pledger.primitives.applications.values import decode_stored, encode_basic_value, encode_value
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.market.applications import (
     APPLICATION_ACCOUNT,
     MAX_RESULT_BYTES,
@@ -54,7 +56,7 @@ from p2pledger.primitives.market.applications import (
     CallApplication,
 )
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.text.amounts import decimal_text
+from p2pledger.primitives.text.amounts import amount_of, decimal_text
 
 ROW_STEPS: Final = 100
 """The steps of a row, an event or a wake-up, and of each KiB in it."""
@@ -315,14 +317,19 @@ class Context:
         return self._payments.get(_asset_id(asset), 0)
 
     @ledger_entry
-    def accept(self, asset: str, units: int) -> None:
-        """Keep smallest units that came with this call, or raise Reject ``underpaid``.
+    def paid_amount(self, asset: str) -> Decimal:
+        """Like ``paid``, in whole units of the asset, such as ``Decimal("6.50")``. It needs rules version 10."""
+        return amount_of(self.paid(asset), self._decimals_of(asset) or 0)
 
+    @ledger_entry
+    def accept(self, asset: str, units: int | Decimal) -> None:
+        """Keep an amount that came with this call, or raise Reject ``underpaid``.
+
+        An int counts smallest units, and a Decimal whole ones. A fraction of the smallest raises Reject ``bad_amount``.
         A call whose payments are not accepted in full is rejected as ``overpaid``.
         """
         self._require_writing("accept")
-        if type(units) is not int or not 0 <= units <= MAX_INTEGER:
-            raise ValueError("a payment must be an integer from 0 to 2^63 - 1")
+        units = self._smallest_units(asset, units)
         left = self._unaccepted.get(identifier := _asset_id(asset), 0)
         if left < units:
             try:
@@ -350,17 +357,20 @@ class Context:
             raise
 
     @ledger_entry
-    def pay(self, target: Account, asset: str, units: int) -> None:
-        """Pay smallest units from the application's account. A payment of 0 does nothing.
+    def balance_amount(self, asset: str) -> Decimal:
+        """Like ``balance``, in whole units of the asset. It needs rules version 10."""
+        return amount_of(self.balance(asset), self._decimals_of(asset) or 0)
+
+    @ledger_entry
+    def pay(self, target: Account, asset: str, units: int | Decimal) -> None:
+        """Pay from the application's account. The amount is read as in ``accept``, and one of 0 does nothing.
 
         If the ledger refuses, nothing moves. Reject ``payout_refused`` is raised, with the ledger's reason.
         """
         self._require_writing("pay")
         if type(target) is not Account:
             raise TypeError(f"the target of a payment must be an Account, not {type(target).__name__}")
-        if type(units) is not int or not 0 <= units <= MAX_INTEGER:
-            raise ValueError("a payment must be an integer from 0 to 2^63 - 1")
-        identifier = _asset_id(asset)
+        units, identifier = self._smallest_units(asset, units), _asset_id(asset)
         self._meter.spend(PAYMENT_STEPS)
         if not units:
             return
@@ -377,6 +387,34 @@ class Context:
             if not isinstance(error, Refused):
                 raise
             raise Reject("payout_refused", error.reason.title) from None
+
+    def _smallest_units(self, asset: str, amount: int | Decimal) -> int:
+        if type(amount) is not Decimal or self._method.is_basic:
+            if type(amount) is not int or not 0 <= amount <= MAX_INTEGER:
+                raise ValueError("a payment must be an integer from 0 to 2^63 - 1")
+            return amount
+        decimals = self._decimals_of(asset)
+        if not (amount.is_finite() and 0 <= amount <= amount_of(MAX_INTEGER, decimals or 0)):
+            raise ValueError("a payment must have from 0 to 2^63 - 1 smallest units")
+        if decimals is None and amount:
+            raise Reject("unknown_asset", asset)
+        units = int(amount.scaleb(decimals or 0, EXACT)) if amount else 0
+        if amount_of(units, decimals or 0) != amount:
+            raise Reject("bad_amount", f"{asset} has {decimals} decimals")
+        return units
+
+    def _decimals_of(self, asset: str) -> int | None:
+        """Return the decimals of an asset, or None if it does not exist."""
+        if self._method.is_basic:
+            raise TypeError("a Decimal amount needs a version that has taken effect under rules version 10")
+        identifier = _asset_id(asset)
+        self._meter.spend(ROW_STEPS)
+        try:
+            row = self._books.asset(identifier)
+        except Exception as error:
+            _note(self._meter, error)
+            raise
+        return None if row is None else row.decimals
 
     @ledger_entry
     def emit(self, name: object, /, **fields: object) -> None:
@@ -458,13 +496,21 @@ class Context:
 
 
 class _UnnumberedContext(Context):
-    """The context before ``Gate.NUMBERED_WAKE_UPS``. It lacks ``cancel_wake_up`` even for ``hasattr``."""
+    """The context before ``Gate.NUMBERED_WAKE_UPS``. It lacks the later calls even for ``hasattr``."""
 
     __slots__ = ()
 
     @property
     def cancel_wake_up(self) -> NoReturn:
         raise AttributeError("cancel_wake_up needs rules version 10")
+
+    @property
+    def paid_amount(self) -> NoReturn:
+        raise AttributeError("paid_amount needs rules version 10")
+
+    @property
+    def balance_amount(self) -> NoReturn:
+        raise AttributeError("balance_amount needs rules version 10")
 
 
 def create_context(
