@@ -187,7 +187,7 @@ def test_fees_a_calendar_a_part_and_a_cancellation_from_asyncio(tmp_path: Path) 
         desk = Desk(cluster, tmp_path)
         with desk.ledger() as ledger:
             open_market(ledger)
-        trades = [trade("1"), trade("2", days=3, calendar="X"), trade("3", days=9)]
+        trades = [trade("1"), trade("2", days=3, calendar="X"), trade("3", days=9, calendar="X")]
         report = asyncio.run(asyncio.to_thread(desk.run, trades=trades))
         assert (report.is_complete, report.trades) == (True, {"settled": 1, "pending": 2, "cancelled": 0})
         cluster.advance(datetime.fromisoformat(f"{TODAY + timedelta(3)}T12:00Z") - datetime.now(UTC))

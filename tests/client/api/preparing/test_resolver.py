@@ -202,7 +202,8 @@ async def test_payments_follow_a_new_owner_and_a_porting():
         (await other.do("register_account", **terms)).check()
         (await send_transfer(ledger, source=account)).check()
         voter, changes = cluster.nodes[0], [ExpelMember(cluster.consortium.account("ICBC")).encode()]
-        proposal = await other.do("propose", by=voter, title="Expel", options=[{"name": "yes", "changes": changes}])
+        with p2pledger.accept_risk("no-successor"):
+            proposal = await other.do("propose", by=voter, title="Expel", options=[{"name": "yes", "changes": changes}])
         (await other.do("cast_vote", by=voter, proposal=proposal.check().made, ranking=[1])).check()
         (await other.do("port_account", account=account, custodian="CSDC", policy=policy(new))).check()
         (await send_transfer(ledger, source=account)).check()
