@@ -1,6 +1,7 @@
 """Two parties, each with only its own key, sign a contract's text on a closed network."""
 
 import json
+import re
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
@@ -115,6 +116,23 @@ def test_a_colleague_checks_the_text_of_a_request_for_approval(p2pledger, tmp_pa
         assert "the request is executed" in str(p2pledger("contract", "check", text, "--draft", request, *ben))
         [posted] = cluster.ledger("broker-2").drafts("broker-2")
         assert p2pledger("contract", "check", text, "--draft", posted.id.hex()[:10], *ben).values["ok"]
+
+
+@pytest.mark.slow
+def test_a_repeated_request_names_the_contract_of_the_first(p2pledger, tmp_path):
+    (terms := tmp_path / "loan.json").write_text(json.dumps(loan() | {"contractID": "L-1"}))
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+        hire_clerks(cluster, tmp_path)
+        words = "contract", "agree", terms, "--by", "broker-1", "--with", "broker-2", "--for-approval", "--once", "L"
+        runs = [p2pledger(*words, "--json", "-d", tmp_path / "ann") for _ in range(2)]
+        p2pledger("account", "approval", "approve", runs[0].values["id"], "-d", tmp_path / "ben")
+        runs.append(p2pledger(*words, "-d", tmp_path / "ann"))
+        [posted] = cluster.ledger("broker-2").drafts("broker-2")
+        assert p2pledger("draft", "sign", posted.id.hex(), "broker-2", "-d", cluster.directory).code == 0
+        ledger = cluster.ledger()
+        [contract] = ledger.client.contracts(ledger.names().accounts["broker-1"]).statement.lines
+    assert [each.code for each in runs] == [0, 0, 0]
+    assert [re.findall(r"contract (\w{64})", each.talk) for each in runs] == [[contract.contract.hex()]] * 2 + [[]]
 
 
 @pytest.mark.slow

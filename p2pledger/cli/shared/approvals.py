@@ -56,8 +56,8 @@ def request_approval(
     *,
     by: str = "",
     **terms: Any,
-) -> None:
-    """Post and print a request for the steps that ``build`` returns. ``terms`` go to ``ApprovalQueue.prepare``.
+) -> ApprovalRequest:
+    """Post, print and return a request for the steps of ``build``. ``terms`` go to ``ApprovalQueue.prepare``.
 
     If the steps cannot be built or signed any more, the command may be a repeat of an executed request. ``by`` names
     its account, if that is known.
@@ -82,6 +82,7 @@ def request_approval(
     if request.status == "executed":
         current_command().require_not_overtaken(f"its request {request.id.hex()} was executed")
     report_request(request, as_json)
+    return request
 
 
 def report_request(request: ApprovalRequest, as_json: bool) -> None:

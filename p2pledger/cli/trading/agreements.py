@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 
 from p2pledger.cli.output import Column, command, counted, echo, list_command, listing, print_list, print_rows
+from p2pledger.cli.shared.approvals import request_approval
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import Sending
@@ -131,10 +132,20 @@ def agree(
     if write_text or document:
         sign = partial(with_text, operation=operation, path=write_text, document=document)
         operation, _ = read_view(sending.directory, sending.node, lambda client, _: sign(client), reader)
-    ending = sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)
-    if ending and ending.first:
-        identifier = ending.first.made
-    echo(f"contract {identifier}, terms {terms.hash.hex()}")
+    if sending.for_approval:
+
+        async def build(client: Client) -> list[list[AgreeContract]]:
+            return [[operation]]
+
+        # A repeat returns the first request, whose contract has another salt. An executed one has no operations.
+        request = request_approval(remote, build, sending.node, sending.timeout, sending.as_json, once=sending.once)
+        identifier = next((each.id.hex() for each in request.operations if isinstance(each, AgreeContract)), "")
+    else:
+        ending = sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)
+        if ending and ending.first:
+            identifier = ending.first.made
+    if identifier:
+        echo(f"contract {identifier}, terms {terms.hash.hex()}")
 
 
 @command
