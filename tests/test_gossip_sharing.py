@@ -107,6 +107,25 @@ async def test_a_flush_waits_for_a_distant_subscriber_of_a_large_message():
         assert subscriber.counters.received == 1
 
 
+async def test_an_alert_passes_large_messages_that_wait_for_a_slow_subscriber(monkeypatch):
+    monkeypatch.setattr("p2pledger.engine.gossip.draining._WAVE_BYTES", 1)
+    monkeypatch.setattr("p2pledger.engine.gossip.draining._MAX_UNDRAINED_BYTES", 1)
+    async with chain(2) as (origin, sensor), line_to(origin) as line, gossip.listen() as recorder:
+        frames, alerts = recorder.subscribe("frames"), sensor.subscribe("alerts")
+        await recorder.join(line.address)
+        line.is_open = False
+        await origin.publish("frames", bytes([0]) * 50_000)
+        await await_until(lambda: sensor.counters.received)
+        async with trio.open_nursery() as nursery:
+            for number in 1, 2:
+                nursery.start_soon(origin.publish, "frames", bytes([number]) * 50_000)
+                await trio.sleep(0.01)
+            await origin.publish("alerts", b"open")
+            assert (await alerts.receive()).sequence == 1
+            line.is_open = True
+        assert [each.data[0] for each in await take(frames, 3)] == [0, 1, 2]
+
+
 async def test_an_alert_passes_the_data_that_a_node_relays_for_another():
     async with gossip.listen() as origin, line_to(origin) as line, chain(2) as (relay, recorder):
         frames, alerts = recorder.subscribe("frames"), relay.subscribe("alerts")

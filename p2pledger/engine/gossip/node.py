@@ -48,6 +48,7 @@ class Node:
         self._key = key
         self._next_yield_s = 0.0
         self._publishing = anyio.Lock()
+        self._pacing = anyio.Lock()
 
     @property
     def address(self) -> str:
@@ -133,18 +134,26 @@ class Node:
     async def publish(self, topic: str, data: bytes) -> None:
         """Send a message to the topic's subscribers on all other nodes. It returns once the message is queued, and
         waits while a peer's queue is full, or a subscriber of large messages is far behind. Concurrent calls publish in
-        the order in which they began. A cancelled call publishes nothing. Raises
-        InvalidInput ``too_large`` above ``MAX_MESSAGE_BYTES``.
+        the order in which they began, but small messages pass a large one that waits for a subscriber. A cancelled call
+        publishes nothing. Raises InvalidInput ``too_large`` above ``MAX_MESSAGE_BYTES``.
         """
         topic = _validate_topic(topic)
         if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
             data = _validate_data(data)
         self._driver.check_loop()
-        mesh = self._mesh
         await anyio.lowlevel.checkpoint_if_cancelled()
-        must_wait = mesh.queued_bytes >= _MAX_QUEUED_BYTES or (mesh.queued_bytes and monotonic() > self._next_yield_s)
         is_paced = len(data) >= LARGE_MESSAGE_BYTES and self._driver.waits
-        if must_wait or self._publishing.locked() or (is_paced and mesh.draining.is_behind):
+        if is_paced and (self._mesh.draining.is_behind or self._pacing.locked()):
+            async with self._pacing:
+                await self._driver.wait_until(lambda: not self._mesh.draining.is_behind)
+                await self._enqueue(topic, data)
+        else:
+            await self._enqueue(topic, data)
+
+    async def _enqueue(self, topic: str, data: bytes) -> None:
+        mesh = self._mesh
+        must_wait = mesh.queued_bytes >= _MAX_QUEUED_BYTES or (mesh.queued_bytes and monotonic() > self._next_yield_s)
+        if must_wait or self._publishing.locked():
             async with self._publishing:  # Trio wakes tasks in a random order, but a lock serves them in turn.
                 if mesh.queued_bytes and monotonic() > self._next_yield_s:
                     await anyio.lowlevel.checkpoint()
@@ -152,8 +161,6 @@ class Node:
                 if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
                     self._driver.wake_transport()
                     await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
-                if is_paced:
-                    await self._driver.wait_until(lambda: not mesh.draining.is_behind)
         self._driver.check_open()
         if not mesh.queued_bytes:
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
