@@ -28,7 +28,7 @@ class App(Application):
 """
 
 
-def test_streams_and_queries_outlast_a_restart_of_the_own_node(market):
+def test_streams_and_queries_outlast_a_restart_of_the_own_node(market, caplog):
     application = write(market.home / "notes.py", NOTES)
     market.init("A", *KEEPER, "--index")
     market.init("B", "--kind", "reader", "--role", "broker", "--index")
@@ -62,6 +62,8 @@ def test_streams_and_queries_outlast_a_restart_of_the_own_node(market):
             market.start("B")
             assert first_move.result(TIMEOUT_S).change == 100
         assert (note.result(TIMEOUT_S).fields, move.result(TIMEOUT_S).change) == ({"text": "second"}, -7)
+        # Each stream says so once. An account's stream may also say so before the other node first refuses it.
+        assert caplog.text.count("events are current again") <= 5
         assert (own.query("last").value, own.holdings("A")) == ("second", {CASH: 93})
 
     with sync.connect(market.home / "B", member="B") as member, pytest.raises(RequestFailed, match="may not read"):

@@ -277,10 +277,13 @@ class Stream(Generic[_EventT]):
             mark = (await index.needed_height())[1]
         else:
             mark = None
-        self._set_staleness(mark)
-        wait_ms = _LONG_POLL_MS if self._until is None else _SHORT_POLL_MS
+        if not (is_waiting := self._own_node_wait.is_waiting):  # Otherwise this index may refuse again.
+            self._set_staleness(mark)
+        wait_ms = _LONG_POLL_MS if self._until is None and not is_waiting else _SHORT_POLL_MS
         with trio.move_on_after(wait_ms / 1_000 + 2 * FAILOVER_TIMEOUT_S):
-            return await self._fetch(index, account, asset, wait_ms)
+            answer = await self._fetch(index, account, asset, wait_ms)
+            self._set_staleness(mark)
+            return answer
         raise ConnectionLost(f"the index of node {index.node.name} does not answer")
 
     def _set_staleness(self, mark: Staleness | None) -> None:

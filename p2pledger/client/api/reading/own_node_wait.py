@@ -23,6 +23,11 @@ class OwnNodeWait:
         self._client, self._may_wait = client, is_endless
         self._until_s: float | None = None
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the stream has been refused since its last page."""
+        return self._until_s is not None
+
     def note_page(self) -> None:
         self._may_wait, self._until_s = True, None
 
