@@ -90,8 +90,10 @@ _AFFECTED_PACKAGES: Final = frozenset(name.partition(".")[0] for name in _EFFECT
 
 def effect_of(name: str) -> Effect | None:
     """Return the effect of the longest listed beginning of a dotted name."""
-    if _PURE.fullmatch(name):
-        return None
+    return None if _PURE.fullmatch(name) else _longest_listed(name)
+
+
+def _longest_listed(name: str) -> Effect | None:
     while name and name not in _EFFECT_OF:
         name = name.rpartition(".")[0]
     return _EFFECT_OF.get(name)
@@ -124,6 +126,7 @@ def hide_effects(module: ModuleType, name: str) -> ModuleType:
     """Return a module as a metered version imports it under this name."""
     if name.partition(".")[0] not in _AFFECTED_PACKAGES:
         return module
+    is_module_listed = _longest_listed(name) is not None
 
     def find_member(member: str) -> Any:
         if member == "__all__" and not hasattr(module, member):
@@ -131,12 +134,9 @@ def hide_effects(module: ModuleType, name: str) -> ModuleType:
         value, dotted = getattr(module, member), f"{name}.{member}"
         if isinstance(value, ModuleType):
             return hide_effects(value, dotted)
-        effect = None if member.startswith("__") else effect_of(dotted)
-        if effect is not None:
-            return StandIn(dotted, effect)
-        if isinstance(value, type):  # Loops use names such as ``decimal.Decimal``, and no step pays for this search.
-            vars(view)[member] = value
-        return value
+        # Loops use names such as ``decimal.Decimal``, so this is quick. A cache would differ after a restart.
+        is_listed = (is_module_listed or dotted in _EFFECT_OF) and not member.startswith("__")
+        return StandIn(dotted, effect) if is_listed and (effect := effect_of(dotted)) else value
 
     view = ModuleType(module.__name__)
     vars(view)["__getattr__"] = find_member

@@ -45,9 +45,9 @@ def check_arguments(
     return checked
 
 
-def check_arguments_within(steps: int, parameters: Sequence[MethodParameter], arguments: object) -> dict[str, Any]:
+def check_arguments_within(meter: Meter, parameters: Sequence[MethodParameter], arguments: object) -> dict[str, Any]:
     """Like ``check_arguments``, with a limit on the work. One byte of a caller can stand for a whole record."""
-    token = ACTIVE_METER.set(Meter(steps))
+    token = ACTIVE_METER.set(meter)
     try:
         return check_arguments(parameters, arguments)
     except LimitExceeded:

@@ -63,11 +63,9 @@ class Table(Generic[_KeyT, _RowT]):
         """Return the key in the store, as ``LightClient.application_value`` takes it."""
         if self._only_part is not None:
             return (self.name, key) if type(key) is self._exact_key else self._prefix((key,))  # type: ignore[return-value]
-        if isinstance(key, tuple) and (*map(type, key),) == self._exact_parts:
-            return (self.name, *key)
         if not isinstance(key, tuple) or len(key) != len(self._key_parts):
             raise ValueError(f"a key of the table {self.name} must be a tuple of {len(self._key_parts)} parts")
-        return self._prefix(key)
+        return (self.name, *key) if (*map(type, key),) == self._exact_parts else self._prefix(key)
 
     def _prefix(self, parts: tuple[Any, ...]) -> tuple[KeyPart, ...]:
         plain: tuple[Any, ...] = (self.name,)

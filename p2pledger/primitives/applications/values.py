@@ -18,11 +18,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final
 
 import msgpack
 
 from p2pledger.primitives.applications.metering.meter import Meter, active_meter
+from p2pledger.primitives.applications.metering.sizes import COLLECTION_STEPS
 from p2pledger.primitives.applications.read_only import ReadOnlyDict, ReadOnlyList
 from p2pledger.primitives.applications.records import fields_of_record
 from p2pledger.primitives.applications.scalars import (
@@ -41,6 +43,8 @@ CONVERSION_STEPS: Final = 10
 """The steps for converting a record, or a scalar that MessagePack lacks."""
 _MAX_UNCHECKED_BYTES: Final = 128
 """The headers in so few bytes can allocate at most 44 KB."""
+_MAX_SMALL_ROW_BYTES: Final = 128
+"""The price of so small a row covers its lists and dicts, of which an empty one takes one byte."""
 _ACCOUNT, _LARGE_INTEGER, _DECIMAL, _DATE, _DATETIME = range(1, 6)
 _YEAR_ONE: Final = datetime(1, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -165,7 +169,15 @@ def decode_value(data: bytes, *, is_basic: bool = False) -> Any:
 
 def decode_stored(data: bytes) -> Any:
     """Return a value of the store, with read-only dicts and lists. A metered run pays for the conversions."""
-    return msgpack.unpackb(data, ext_hook=_decode_and_pay, object_hook=ReadOnlyDict, list_hook=ReadOnlyList)
+    if len(data) <= _MAX_SMALL_ROW_BYTES or (meter := active_meter()) is None:
+        return msgpack.unpackb(data, ext_hook=_decode_and_pay, object_hook=ReadOnlyDict, list_hook=ReadOnlyList)
+    make_dict, make_list = partial(_make_and_pay, meter, ReadOnlyDict), partial(_make_and_pay, meter, ReadOnlyList)
+    return msgpack.unpackb(data, ext_hook=_decode_and_pay, object_hook=make_dict, list_hook=make_list)
+
+
+def _make_and_pay(meter: Meter, kind: Callable[[Any], object], items: object) -> object:
+    meter.spend(COLLECTION_STEPS)
+    return kind(items)
 
 
 def _decode_and_pay(code: int, data: bytes) -> object:

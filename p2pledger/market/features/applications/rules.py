@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -52,8 +53,8 @@ class CallApplicationRule:
         party = require_caller(books, block, by)
         if not books.call_steps:
             _admit_calls(books, block, signed, operation, party)
-        code = code_in_force(books, block)
-        method, arguments = bind_call(code, "transaction", operation.method, operation.arguments)
+        code, charge = code_in_force(books, block), partial(block.steps.charge, party)
+        method, arguments = bind_call(code, "transaction", operation.method, operation.arguments, charge)
         payments = {each.asset: each.amount for each in operation.payments}
         if len(payments) < len(operation.payments):
             raise Refused(Reason.BAD_CALL, "two payments are in the same asset")
@@ -69,7 +70,7 @@ class CallApplicationRule:
             raise
         finally:
             if block.has(Gate.METERED_APPLICATIONS):
-                block.steps.charge(party, meter.spent)
+                charge(meter.spent)
         keep_result(books, block, signed, by, value)
         books.call_steps += (meter.spent,)
 

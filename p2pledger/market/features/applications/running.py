@@ -12,7 +12,7 @@ No text of an exception enters the state. Every method has the same stack, so Re
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from traceback import walk_tb
 from typing import Any, Final
 
@@ -78,16 +78,26 @@ def require_types_of_rules(code: ApplicationCode) -> None:
         raise Refused(Reason.APPLICATION_FAILED, "the types of its parameters need rules version 10")
 
 
-def bind_call(code: ApplicationCode, kind: str, name: str, arguments: bytes) -> tuple[Method, dict[str, Any]]:
-    """Return a method of this kind and its checked arguments, or refuse with ``bad_call``."""
+def bind_call(
+    code: ApplicationCode, kind: str, name: str, arguments: bytes, charge: Callable[[int], None] | None = None
+) -> tuple[Method, dict[str, Any]]:
+    """Return a method of this kind and its checked arguments, or refuse with ``bad_call``.
+
+    ``charge`` gets the steps of checking a metered version's collections and records, even if they are refused.
+    """
     method = code.methods.get(name)
     if method is None or method.line.kind != kind:
         raise Refused(Reason.BAD_CALL, f"there is no {kind} {name}")
     try:
         given = decode_value(arguments, is_basic=method.is_basic) if arguments else {}
-        if not (method.has_basic_parameters or method.has_scalar_parameters):
-            return method, check_arguments_within(CALL_STEPS, method.line.parameters, given)
-        return method, check_arguments(method.line.parameters, given, None, _DIALECTS[method.is_basic])
+        if method.is_basic or method.has_scalar_parameters:
+            return method, check_arguments(method.line.parameters, given, None, _DIALECTS[method.is_basic])
+        meter = Meter(CALL_STEPS)
+        try:
+            return method, check_arguments_within(meter, method.line.parameters, given)
+        finally:
+            if charge is not None:
+                charge(meter.spent)
     except ValueError as error:
         problem = str(error) if isinstance(error, BadArguments) else "the arguments are malformed"
     raise Refused(Reason.BAD_CALL, problem)

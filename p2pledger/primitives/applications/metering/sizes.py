@@ -35,6 +35,7 @@ UNCOUNTED_MARK: Final = "__p2pledger_uncounted__"
 _COMPARISONS: Final = frozenset(f"__{name}__" for name in ("bool", "eq", "ge", "gt", "hash", "le", "len", "lt", "ne"))
 _OWN_MODULES: Final = "p2pledger_"
 _SCALARS: Final = frozenset({str, int, bytes, bool, float, type(None), Account, Decimal})
+_BUILT_IN: Final = _SCALARS.union(_COLLECTIONS)
 _FRACTION_STEPS: Final = 10
 _WORD_BITS: Final = 256
 _WORD_DIGITS: Final = 77
@@ -93,7 +94,7 @@ def reading_steps(value: Any, limit: int) -> int:
 def comparing_steps(value: object) -> int:
     """Return the steps that stand for the uncounted runs of an object's own ``__eq__`` and the like; 0 without any."""
     kind = type(value)
-    for base in () if kind in _SCALARS else kind.__mro__:
+    for base in () if kind in _BUILT_IN else kind.__mro__:
         if f"{base.__module__}"[:10] == _OWN_MODULES:  # It calls no C, which is slow in a method in Python 3.11.
             members = base.__dict__
             for name in members.keys() & _COMPARISONS:

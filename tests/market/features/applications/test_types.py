@@ -449,3 +449,62 @@ def test_reading_a_row_pays_for_each_of_its_decimals(start):
     sandbox = start(PRICES)
     sandbox.call("keep", by="alice", prices=[7] * 3_000)
     assert 30_000 < sandbox.simulate_call("count", by="alice").steps < 33_000
+
+
+HOSTILE = """
+import decimal
+CELLS = Table[tuple[str, int], int]("cell")
+class App(Application):
+    @transaction
+    def keep(self, ctx: Context, rows: list[list[int]]) -> None:
+        ctx.store["rows"] = rows
+    @transaction
+    def count(self, ctx: Context) -> int:
+        return len(ctx.store["rows"])
+    @transaction
+    def ignore(self, ctx: Context, rows: list[list[int]]) -> None:
+        pass
+    @transaction
+    def look_up(self, ctx: Context) -> int:
+        visited = []
+        class Key(tuple):
+            def __iter__(self):
+                visited.append(1)
+                return super().__iter__()
+        try:
+            CELLS.get(ctx, Key([1] * 1_000))
+        except ValueError:
+            return len(visited)
+    @transaction
+    def names(self, ctx: Context) -> int:
+        return len(vars(decimal)) + int(decimal.Decimal(0))
+"""
+
+
+def test_reading_a_large_row_pays_for_each_of_its_lists(start):
+    sandbox = start(HOSTILE)
+    sandbox.call("keep", by="alice", rows=[[]] * 8_000)
+    assert 64_000 < sandbox.simulate_call("count", by="alice").steps < 66_000
+
+
+def test_checking_arguments_is_limited_and_counts_towards_the_block(start):
+    sandbox = start(HOSTILE)
+
+    def send(count):
+        arguments = msgpack.packb({"rows": [[]] * count})
+        return sandbox.sign(
+            [sandbox.operation("call_application", by="alice", method="ignore", arguments=arguments)], "alice"
+        )
+
+    result = sandbox.execute(sandbox.build([send(32_000 + each) for each in range(3)]))
+    assert [each.code for each in result.receipts()] == [Reason.BAD_CALL, Reason.BAD_CALL, Reason.BLOCK_FULL]
+
+
+def test_a_table_does_not_read_a_key_of_the_wrong_length(start):
+    """No step would pay for that."""
+    assert start(HOSTILE).call("look_up", by="alice").value == 0
+
+
+def test_a_module_keeps_nothing_from_an_earlier_call(start):
+    sandbox = start(HOSTILE)
+    assert sandbox.call("names", by="alice").value == sandbox.call("names", by="alice").value
