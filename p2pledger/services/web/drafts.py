@@ -172,7 +172,7 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
         if errand.guest:  # The node would resolve its names with the operator's rights.
             raise InvalidInput("only members may add a draft as JSON", hint="Upload a draft file", code="not_entitled")
         operations, once = await _operations(errand), once or _key_in(errand.body)
-        made, height = await errand.desk.transaction_of(operations)
+        made, height = await errand.desk.transaction_of(operations, partial(_may_read, errand))
         errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
         if once and not isinstance(made.operations[-1], StampDraft):
             times_ms = await (await errand.desk.client()).signing_clock.signing_times()
@@ -285,6 +285,10 @@ def _key_in(body: bytes) -> str:
         raise InvalidInput("once must be a text", code="malformed")
     require_key(once)
     return once
+
+
+async def _may_read(errand: Errand, account: bytes) -> bool:
+    return await errand.read_state(lambda context: bool(context.scope.may_read(account)))
 
 
 def _require_reader_of(account: str, context: ReadContext) -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, TypeAlias, cast
 
 import trio
 
@@ -11,10 +11,19 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.api.drafting.draft_stamps import are_calls_of_one, with_stamp
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.fast_path import PlainCall
+from p2pledger.client.api.preparing.own_sides import has_entries
+from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
-from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.repeats import with_derived_salt
+from p2pledger.primitives.notation.values import Names, operation_kind
+from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.web.read_context import ANSWER_S
+
+MayRead: TypeAlias = Callable[[bytes], Awaitable[bool]]
+"""Returns whether the reader for whom the node acts may read an account."""
 
 
 class Relay(Client):
@@ -45,17 +54,36 @@ class Relay(Client):
 
 
 class Drafter(Ledger):
-    async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:
+    async def transaction_of(
+        self, operations: Sequence[tuple[str, Mapping[str, Any]]], may_read: MayRead | None = None
+    ) -> Transaction:
         """Build an unsigned transaction from operations given by names, with a zero placeholder as its fee payer.
 
-        Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties.
+        Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties. ``may_read`` limits
+        the accounts whose earlier instructions are looked up.
         """
         plain, window = self._normalise_operations(operations), self.client.genesis.parameters.replay_window
 
         async def make(names: Names) -> Transaction:
-            made = await self._build_in_order(plain, names)
+            made = await self._build_for_reader(plain, names, may_read)
             # Every call over HTTP is a draft. A stamp would double its fee, and keep a row for weeks.
             stamped = made if are_calls_of_one(made) else await with_stamp(self.client, made)
             return await self.client.draft(stamped, bytes(32), valid_heights=window)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)
+
+    async def _build_for_reader(self, plain: PlainCall, names: Names, may_read: MayRead | None) -> list[Operation]:
+        """Make each instruction of an unreadable account its first entry, as the reader's own client would.
+
+        The lookup has the operator's rights, so its refusal or its number would confirm a guess of the terms.
+        """
+        calls, hidden = list(plain), set[int]()
+        for at, (name, fields) in enumerate(plain):
+            if may_read and operation_kind(name) is Instruct and has_entries(fields):
+                salted = {**fields, "salt": "00" * 16}  # With a salt, nothing is looked up.
+                if not await may_read(cast("Instruct", await self._build_operation(name, salted, names)).by):
+                    calls[at] = name, salted
+                    hidden.add(at)
+        made = await self._build_in_order(calls, names)
+        derived = [with_derived_salt(each) if at in hidden else each for at, each in enumerate(made)]
+        return await with_private_salts(self.client, derived)

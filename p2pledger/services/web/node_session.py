@@ -31,7 +31,7 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.services.web.node_clients import Drafter, Relay
+from p2pledger.services.web.node_clients import Drafter, MayRead, Relay
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.validator_proofs import ValidatorSetProofs
 
@@ -243,7 +243,9 @@ class Desk:
         """Return a draft of operations that are given by names and decimal amounts."""
         return await (await self._drafter()).draft_of(operations)
 
-    async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> tuple[Transaction, int]:
+    async def transaction_of(
+        self, operations: Sequence[tuple[str, Mapping[str, Any]]], may_read: MayRead
+    ) -> tuple[Transaction, int]:
         """Return an unsigned transaction of these operations, and the height at which their names were resolved.
 
         It has no fee payer.
@@ -251,7 +253,7 @@ class Desk:
         A current node resolves each name anew, since a party may have been renamed.
         """
         drafter = await self._drafter()
-        return await drafter.transaction_of(operations), drafter.client.seen_height
+        return await drafter.transaction_of(operations, may_read), drafter.client.seen_height
 
     async def _drafter(self) -> Drafter:
         client = await self.client()

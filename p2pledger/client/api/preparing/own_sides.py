@@ -69,7 +69,7 @@ class SideDefaults:
         instructions = [
             cast("Instruct", each)
             for operation, fields in parsed
-            if _has_entries(fields)
+            if has_entries(fields)
             for each in dict.fromkeys((operation, await self.with_calendar(client, operation, fields)))
         ]
         if instructions:
@@ -104,7 +104,7 @@ class SideDefaults:
         ``identifier_used``.
         """
         require_one_place(operation)
-        if type(operation).__name__ == "Instruct" and _has_entries(fields):
+        if type(operation).__name__ == "Instruct" and has_entries(fields):
             dated = await self.with_calendar(client, operation, fields)
             if dated != operation:  # An import or an older client may have entered it without a calendar.
                 await self._as_next_entry(client, cast("Instruct", operation))
@@ -170,7 +170,7 @@ class SideDefaults:
         return self._tolerances[calendar]
 
 
-def _has_entries(fields: Mapping[str, Any]) -> bool:
+def has_entries(fields: Mapping[str, Any]) -> bool:
     """Return whether an instruction's salt follows from its common reference and terms."""
     return bool(fields.get("reference")) and not fields.get("own_reference") and "salt" not in fields
 
