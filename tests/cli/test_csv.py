@@ -14,7 +14,7 @@ from tests.cli.market import BOND, Place, instruct, rows_of
 
 NO_LISTS = {
     "they act, and report the result": "cluster up, cluster kill, cluster restart, cluster down, cluster restore, "
-    "cluster add, link up, link earmark, link refuse, link finish, "
+    "application call, cluster add, link up, link earmark, link refuse, link finish, "
     "confidential income, import, captable import, audit check, audit acknowledge, verify, node doctor, report costs, "
     "network validators propose, network validators approve, market venue apply, market venue conformance",
     "they describe one thing": "application show, company ballot show, company campaign show, "

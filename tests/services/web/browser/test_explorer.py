@@ -203,7 +203,18 @@ def test_every_page_shows_and_fits(
     pages = set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
     pages.update(name for feature in FEATURES if feature.explorer for name in feature.explorer.pages)
     # This market retires nothing, and has no company, program or application: other files test those pages.
-    others = {"application", "company", "offering", "program", "programs", "record", "reorganisation", "sale", "vote"}
+    others = {
+        "application",
+        "company",
+        "offering",
+        "program",
+        "programs",
+        "record",
+        "reorganisation",
+        "sale",
+        "store",
+        "vote",
+    }
     assert {*names, *others} == pages
     page.resize(width, 700)
     page.emulate(prefers_color_scheme=colours)
