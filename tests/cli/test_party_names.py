@@ -43,7 +43,7 @@ NOT_REACHED = {
     *("company offering reveal: who", "company offering reveal: sign", "captable import: company"),
     *(f"link {verb}: by" for verb in ("earmark", "refuse", "finish", "relay", "propose", "vote")),
     *("link status: reader", "captable import: party", "program publish: who", "application upgrade: by"),
-    "application python: by",
+    *("application python: by", "application query: by", "application result: reader"),
 }
 """These are read only with a file of their own, a pending recovery, an application, or terms that name a calendar."""
 UNKNOWN = re.compile(r"there is no (member|account|party|instrument, party|such key)|is not here|no member of|spelling")

@@ -39,7 +39,7 @@ After: TypeAlias = Annotated[Account, OPTIONAL]
 Offset: TypeAlias = Annotated[int, within(0, 2**32)]
 """A page cursor that is an offset into a list, for lists that are computed as a whole."""
 _LINES: Final = 100
-_LITERAL: Final = (Switch, Number, Digest, PublicKey, Signature)
+_LITERAL: Final = (Switch, Number, Text, Digest, PublicKey, Signature)
 _T = TypeVar("_T")
 
 

@@ -208,8 +208,8 @@ def test_the_manuals_proxies_reuse_a_connection_after_a_pause(program, server, t
 
 @pytest.mark.parametrize("program", ["nginx", "haproxy"])
 def test_the_manuals_proxies_forward_the_true_client_and_whole_names(program, server, tmp_path, monkeypatch) -> None:
-    clients, stream = [], Live.stream
-    monkeypatch.setattr(Live, "stream", lambda *arguments: clients.append(arguments[3]) or stream(*arguments))
+    clients, place = [], Live._place
+    monkeypatch.setattr(Live, "_place", lambda live, client: clients.append(client) or place(live, client))
     with proxied(program, documented(program), urlsplit(server.address).netloc, tmp_path) as proxy:
         with proxy.client(source="127.0.0.2") as client:
             client.request("HEAD", f"{API}/live", headers={"X-Forwarded-For": "127.0.0.3"})
