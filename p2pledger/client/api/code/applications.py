@@ -297,7 +297,8 @@ class ApplicationCalls(LedgerBase):
     async def _find_keys(self, by: str | Keypair) -> list[Keypair]:
         if isinstance(by, Keypair):
             return [by]
-        return await keys_for(self.client, [await self._resolve_party(by)], self._keypairs, await self.names())
+        account = await self._resolve_party(by)
+        return await keys_for(self.client, [account], self._keypairs, Names({by: account}))
 
     async def _describe_call(self, call: Call[Any], by: str | Keypair) -> tuple[str, dict[str, FieldInput]]:
         """Return the name and the fields of a call's operation."""
