@@ -108,7 +108,7 @@ async def test_any_key_calls_an_open_application_and_pays_decimal_amounts():
         assert (await ledger.call("put", by=Keypair.generate(), key="a", value=5)).value == 5
         with pytest.raises(Rejected) as raised:  # This asset has two decimals.
             await ledger.call("look", by="broker-1", pay={"CNY@ICBC": "0.25"})
-        assert raised.value.detail == "25 CNY@ICBC not accepted"
+        assert raised.value.detail == "0.25 CNY@ICBC not accepted"
         with pytest.raises(p2pledger.InvalidInput, match=r"could mean 25\.00 or 0\.25"):
             await ledger.call("look", by="broker-1", pay={"CNY@ICBC": 25})
 
