@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.repeats import PrivateId
 from p2pledger.market.feature import Encumbrancer, Feature, Identified, NotApplicable, View, is_public
 from p2pledger.market.features.exchange import rows, views
 from p2pledger.market.features.exchange.causes import CAUSES
@@ -15,6 +16,7 @@ from p2pledger.market.features.exchange.old_bids import BidSweep, cancel_old_bid
 from p2pledger.market.features.exchange.order_rules import CancelTradingOrderRule, EnterTradingOrderRule
 from p2pledger.market.features.exchange.phases import continue_work, delist_books, follow_timetable
 from p2pledger.market.features.exchange.reorganisation import FOLLOWERS
+from p2pledger.market.features.exchange.retention import PRIVATE_IDS
 from p2pledger.market.features.exchange.venue_rules import (
     AdmitTraderRule,
     HaltBookRule,
@@ -47,6 +49,7 @@ _BOOK: Final = Reference("book")
 EXCHANGE: Final = Feature(
     name="exchange",
     rows=(
+        PrivateId,
         *(rows.FinishedOrder, rows.OpenOrder, rows.Queued, rows.Level, rows.BookRow, rows.Ticker, rows.Uncrossing),
         *(rows.Interest, rows.Immediate, rows.Trader, rows.BookOfSecurity, rows.BookOfSymbol, rows.BookOfVenue),
         BidSweep,
@@ -93,7 +96,7 @@ EXCHANGE: Final = Feature(
     statement=(CAUSES,),
     exposure=NotApplicable("both legs of a fill move at once, so nobody is ever owed anything"),
     cash_ladder=NotApplicable("an open order promises no payment on any date, and a bid's reserve is not free money"),
-    retention=NotApplicable("a finished order is deleted after the next UTC day, and a delisted book after 31 days"),
+    retention=(PRIVATE_IDS,),
     reorganisation=FOLLOWERS,
     identifiers=(
         Identified("book", rows.BookRow, lambda row: (row.venue,), is_public),

@@ -8,19 +8,15 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.needed import FirstKept, Needed
-from p2pledger.market.conditions.orders import OrderRow
-from p2pledger.market.conditions.repeats import PrivateId, PrivateInstructionId
+from p2pledger.market.conditions.repeats import PrivateInstructionId
 from p2pledger.market.conditions.retired import (
     Cancellation,
     Horizon,
     RetiredIds,
     horizon_day,
-    is_retired,
     list_cancellation,
 )
 from p2pledger.market.feature import LONG_AGO_MS, Feature, NotApplicable, Retention, View
-from p2pledger.market.features.contracts.rows import ContractRow
-from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.features.retention import instructions
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, RetiredRoot, Sighting, Sweep, sighting_key
 from p2pledger.market.features.retention.survey import SURVEY, Survey
@@ -30,7 +26,6 @@ from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.chain.versions import Gate
 
 PAGE_COST: Final = 4
 
@@ -68,18 +63,6 @@ def _forget_sighting(books: Books, block: BlockContext, key: bytes, sighting: Si
     return 1
 
 
-def _forget_private_id(books: Books, block: BlockContext, key: bytes, row: PrivateId) -> int:
-    """Delete the row once the ledger would not refuse its record's identifier any more."""
-    identifier = row.identifier
-    is_order = open_order(books, identifier) or finished_order(books, block.time_ms, identifier)
-    if is_order or books.row(ContractRow, ContractRow.key(identifier)) or books.row(OrderRow, identifier):
-        return 0
-    if is_retired(books, identifier):
-        return 0
-    books.put(PrivateId, key, None)
-    return 1
-
-
 def check_pages(state: Readable) -> Iterator[str]:
     """Check that each page of retired identifiers is sorted, within its range, and neither empty nor too full."""
     previous = b""
@@ -97,7 +80,7 @@ RETENTION: Final = Feature(
     name="retention",
     rows=(
         *(RetiredIds, Horizon, Sweep, Bookmark, Sighting, Cancellation, RetiredRoot),
-        *(PieceOf, Remnant, Needed, FirstKept, Survey, PrivateInstructionId, PrivateId),
+        *(PieceOf, Remnant, Needed, FirstKept, Survey, PrivateInstructionId),
     ),
     rules={},
     scheduled_tasks={},
@@ -114,7 +97,6 @@ RETENTION: Final = Feature(
         SURVEY,
         Retention(RetiredIds, _expired_ms, _forget_expired, is_in_core=True),
         Retention(Sighting, _outdated_ms, _forget_sighting),
-        Retention(PrivateId, lambda *_: LONG_AGO_MS, _forget_private_id, gate=Gate.PRIVATE_IDENTIFIERS),
     ),
     reorganisation=NotApplicable("its rows hold identifiers and days"),
 )
