@@ -86,6 +86,8 @@ class Call:
     def __setitem__(self, key: Any, value: Any) -> None:
         self.writes[key] = value
 
+    _assign = __setitem__  # A typed table writes through this name.
+
     def __delitem__(self, key: Any) -> None:
         self.writes[key] = None
 

@@ -7,8 +7,8 @@
     unmetered   a version of rules 9, which tries the same calls in a worker
     library     a metered version that imports a library, which tries every call in a worker
 
-The time includes the node's child processes. The exit code is 1 if the unmetered version costs a tenth more than the
-release.
+The time includes the node's child processes. The rounds alternate between the versions, and the figures are their
+medians. The exit code is 1 if the metered or the unmetered version costs a tenth more than the release.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import trio
@@ -69,6 +70,7 @@ def main() -> int:
     parser.add_argument("--release", default="fe8463c5", help="a commit, or a folder with an optimised core")
     parser.add_argument("--calls", type=int, default=5_000)
     parser.add_argument("--in-flight", type=int, default=500)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--only", choices=_VERSIONS, help="print the microseconds of this version alone")
     options = parser.parse_args()
     if options.only:
@@ -78,11 +80,15 @@ def main() -> int:
 
     core_of(source := source_of(options.release))
     command = [*python_in(source, __file__), *sys.argv[1:], "--only", "unmetered"]
-    costs_us = {"release": float(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)}
-    costs_us |= {name: trio.run(measure_call_us, name, options.calls, options.in_flight) for name in _VERSIONS}
+    runs_us: dict[str, list[float]] = {name: [] for name in ("release", *_VERSIONS)}
+    for _ in range(options.rounds):
+        runs_us["release"].append(float(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout))
+        for name in _VERSIONS:
+            runs_us[name].append(trio.run(measure_call_us, name, options.calls, options.in_flight))
+    costs_us = {name: median(runs) for name, runs in runs_us.items()}
     for name, cost_us in costs_us.items():
         print(f"{name:<10} {cost_us:6.0f} us a call, {cost_us / costs_us['release']:.2f} times the release")
-    return costs_us["unmetered"] > _MAX_RATIO * costs_us["release"]
+    return max(costs_us["metered"], costs_us["unmetered"]) > _MAX_RATIO * costs_us["release"]
 
 
 if __name__ == "__main__":

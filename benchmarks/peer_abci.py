@@ -78,15 +78,20 @@ def our_run(application: str, rate: int, seconds: float) -> Mapping[str, Any]:
     return run
 
 
-def peer_run(programs: Path, application: str, rate: int, seconds: float) -> Mapping[str, Any]:
-    plan = plan_of(application, rate, seconds)
+def sign_peer_calls(application: str, seed: int, count: int) -> list[bytes]:
     keys, transactions = [Keypair.generate() for _ in range(8)], []
-    workload = Workload(read_application(application), plan.seed, count := len(plan.moments()))
+    workload = Workload(read_application(application), seed, count)
     for number in range(count):
         call = workload.take().operation
         key, head = keys[number % len(keys)], b"%0*d=" % (HEAD_BYTES - 1, number)
         body = msgpack.packb([key.public_key, call.method, call.arguments, sum(each.amount for each in call.payments)])
-        transactions.append(b64encode(head + key.sign(head + body) + body).decode())
+        transactions.append(head + key.sign(head + body) + body)
+    return transactions
+
+
+def peer_run(programs: Path, application: str, rate: int, seconds: float) -> Mapping[str, Any]:
+    plan = plan_of(application, rate, seconds)
+    transactions = [b64encode(each).decode() for each in sign_peer_calls(application, plan.seed, len(plan.moments()))]
     server: list[str | Path] = [sys.executable, Path(__file__).with_name("abci_tickets.py"), application]
     settings = peer_cometbft.tuned_for(plan) | SETTINGS
     with peer_cometbft.validators(plan.validators, settings, programs, server) as (pids, addresses):
