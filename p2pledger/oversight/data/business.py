@@ -18,8 +18,8 @@ from p2pledger.oversight.data.columns import Row
 from p2pledger.oversight.data.source import Owners, Source, pages
 from p2pledger.oversight.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.oversight.reports.instructions import Found, Instructions
+from p2pledger.oversight.reports.pairing import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
 from p2pledger.oversight.reports.period import reading_at
-from p2pledger.oversight.reports.trades import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
