@@ -38,6 +38,17 @@ def find_calendar(books: Books, register: bytes, limit: int | None) -> CalendarR
     return min(found, key=lambda row: (row.owner != first, row.owner != own, row.name), default=NO_CALENDAR)
 
 
+def settlement_day(calendar: CalendarRow, trade_day: int, count: int) -> int:
+    """Return the date T+``count``. Without a calendar, the business days are Monday to Friday."""
+    if calendar.name:
+        return calendar.business_days_after(trade_day, count)
+    day = trade_day
+    while count:
+        day += 1
+        count -= (day + 3) % 7 < 5  # Day 0 was a Thursday.
+    return day
+
+
 def close_of(calendar: CalendarRow, day: int) -> int:
     """Return the last millisecond of a day."""
     return calendar.time_ms(day + 1, 0) - 1

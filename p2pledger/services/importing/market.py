@@ -26,7 +26,7 @@ from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.conditions.retired import Horizon
-from p2pledger.market.reading.days import calendar_of
+from p2pledger.market.reading.days import calendar_of, settlement_day
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
@@ -324,12 +324,7 @@ class Market:
     def add_business_days(self, day: int, count: int, calendar: str, asset: bytes) -> int:
         """Return the date T+``count``: by the named calendar, else by the asset's register's, else by weekdays."""
         found = self.calendars[calendar] if calendar else self._register_calendars[asset[12:]]
-        if found.name:
-            return found.business_days_after(day, count)
-        while count:
-            day += 1
-            count -= (day + 3) % 7 < 5  # Day 0 was a Thursday.
-        return day
+        return settlement_day(found, day, count)
 
     def register_calendar(self, asset: bytes) -> CalendarRow:
         return self._register_calendars[asset[12:]]

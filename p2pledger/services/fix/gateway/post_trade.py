@@ -15,6 +15,7 @@ from typing import Final
 from p2pledger.client.api.preparing.own_sides import fetch_side_status
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_place_of_trade
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.reading.days import settlement_day
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.decimals import exactly, make_context
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -280,7 +281,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     if Tag.SettlDate in report:
         settle_day = day(report, Tag.SettlDate)
     else:
-        settle_day = calendar.business_days_after(trade_day, _BUSINESS_DAYS[report[Tag.SettlType]])
+        settle_day = settlement_day(calendar, trade_day, _BUSINESS_DAYS[report[Tag.SettlType]])
     # Two parties' references must agree for a match, and only TrdMatchID is common to both.
     reference = report.get(Tag.TrdMatchID)
     if market.is_venue and not reference and len(report[Tag.TradeReportID]) <= _MAX_REFERENCE_BYTES:

@@ -18,6 +18,16 @@ async def instruction(site, identifier):
     return (await site.ledger.client.instruction(identifier)).statement
 
 
+async def test_a_settlement_type_skips_the_weekend_without_a_calendar(site):
+    tenant = site.tenant(VENUE, session("BACK", ["broker-1", "broker-2"], ["trade_capture"]))
+    async with site.gateway(tenant), site.trader("BACK") as back:
+        friday = back.today - timedelta(days=(back.today.weekday() - 4) % 7)
+        back.trade("FRIDAY", BUYER, SELLER, TradeDate=friday, SettlType=9)  # T+5
+        answer = await back.expect("AR", TrdRptStatus=0)
+        found = await instruction(site, bytes.fromhex(answer[Tag.ExecID]))
+        assert found.line.settle_day - found.trade_day == 7
+
+
 @pytest.mark.quick_cases("4.4")
 @versions
 async def test_a_venue_reports_a_trade(site, version):
