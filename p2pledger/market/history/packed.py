@@ -28,7 +28,14 @@ from typing import Any, Final, TypeVar
 from p2pledger import core
 from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History, RowVersion
+from p2pledger.primitives.responses.history import (
+    ENTRY_KINDS,
+    VIEW_INDEX_KINDS,
+    VIEW_INDEX_TABLE,
+    DealingEntry,
+    History,
+    RowVersion,
+)
 
 ROOTS, RECENT, SUBTREES, POSTINGS, JOURNAL = range(64, 69)
 OF_ACCOUNT: Final = b"\0"
@@ -45,6 +52,10 @@ PLACE_BYTES: Final = 16
 """The size in bytes of a search entry: 8 of an identifier or search key, and 8 of its position."""
 _ITEM_BYTES: Final = 128
 _MOVEMENT: Final = 0
+STATUS_EVENT: Final = ENTRY_KINDS.index(DealingEntry)
+_STATUS_HEAD: Final = encode_trusted(((0,) * 7,))[:2]
+"""The first bytes of a status event: the heads of its two arrays. No other entry has seven fields."""
+_EVENT_HEAD: Final = Struct(">I2s")
 _SOURCE: Final = 4
 _T = TypeVar("_T")
 
@@ -120,6 +131,17 @@ def decode_events(events: Sequence[bytes]) -> Sequence[Any]:
         b"".join([b"\xdd", len(events).to_bytes(4, "big"), *events]), what="entries of the index"
     )
     return decoded  # type: ignore[no-any-return]
+
+
+def status_events_in(journal: bytes) -> list[Any]:
+    """Return the ``DealingEntry`` entries of a block's journal, without decoding its other events."""
+    found, at, end, read_head = [], 0, len(journal), _EVENT_HEAD.unpack_from
+    while at < end:
+        size, head = read_head(journal, at)
+        at += 4 + size
+        if head == _STATUS_HEAD:
+            found.append(journal[at - size : at])
+    return [entry for (entry,) in decode_events(found)]
 
 
 def cause_in(event: Sequence[Any], account: bytes) -> Any:

@@ -33,6 +33,9 @@ class Layer(Protocol):
     def row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
         """Return (height, value) of a row's newest version at or below a height; None if it has no version."""
 
+    def rows_at(self, table: int, keys: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        """Return the rows of these sorted keys at a height. A key without a row is left out, or has None."""
+
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]: ...
 
     def pages(self, table: int, height: int, prefix: bytes) -> Iterator[list[tuple[bytes, bytes]]]: ...
@@ -52,6 +55,9 @@ class Layer(Protocol):
     def entries_between(
         self, first: int, last: int, accounts: Collection[bytes] | None, *, explained: bool
     ) -> Iterator[tuple[int, bytes, Sequence[Any]]]: ...
+
+    def status_events(self, first: int, last: int) -> Iterator[tuple[int, Sequence[Any]]]:
+        """Yield (height, entry) for each ``DealingEntry`` of all accounts, by height. An entry may come repeatedly."""
 
     def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
         """Yield a stream's chunks that end after a position."""

@@ -20,6 +20,7 @@ from itertools import repeat
 from operator import itemgetter
 from typing import Any, Final
 
+from p2pledger.market.history.packed import STATUS_EVENT
 from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
 from p2pledger.market.index.queries import Queries
 from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
@@ -84,6 +85,9 @@ class LegacyLayer:
     def row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
         sql = "SELECT height, value FROM rows WHERE tbl = ? AND key = ? AND height <= ? ORDER BY height DESC LIMIT 1"
         return next(iter(self._rows(sql, self._segment_at(table, height), key, height)), None)
+
+    def rows_at(self, table: int, keys: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        return {key: found[1] for key in keys if (found := self.row(table, key, height))}
 
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         return self._rows(_ROWS_AT, self._segment_at(table, height), height, start, end, limit)
@@ -169,6 +173,10 @@ class LegacyLayer:
         )
         for height, account, data, stored in found:
             yield height, account, self._explained(account, data, stored) if explained else self._unpacked(data)
+
+    def status_events(self, first: int, last: int) -> Iterator[tuple[int, Sequence[Any]]]:
+        for height, _, entries in self.entries_between(first, last, None, explained=False):
+            yield from ((height, entry) for entry in entries if entry[1] == STATUS_EVENT)
 
     def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
         return self._chunks("> (?, ?) ORDER BY height, last", stream, height, min(place, _MAX_INTEGER))

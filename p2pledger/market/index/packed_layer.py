@@ -22,6 +22,7 @@ from p2pledger.market.history.packed import (
     decode_events,
     event_at,
     offsets_in,
+    status_events_in,
 )
 from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
 from p2pledger.market.index.queries import Queries
@@ -34,6 +35,8 @@ _WINDOW_BYTES: Final = 32_768
 _EVENT_BYTES: Final = 400
 """The assumed maximum size of an encoded event, in bytes, for sizing reads. A longer one needs a second read."""
 _DIRECTORY_PAGE: Final = 32
+_SPARSE_KEYS: Final = 24
+"""With fewer keys than this on a page, a search for each is faster than decoding the records between them."""
 
 
 class PackedLayer:
@@ -52,6 +55,22 @@ class PackedLayer:
             ):
                 return found
         return None
+
+    def rows_at(self, table: int, keys: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        return self._runs.attempt(partial(self._rows_at, table, keys, height)) if height >= 0 else {}
+
+    def _rows_at(self, table: int, keys: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        """Like ``_row`` for sorted keys. Neighbours share the search for their page."""
+        rows: dict[bytes, bytes | None] = {}
+        for run in reversed(self._runs.of_state(table, height)):
+            records = until = b""
+            for key in filter(run.may_have, keys):
+                if key >= until:
+                    [(records, until)] = run.pages(run.seek(key, height), 1)
+                if found := core.find_record(records, key, height):
+                    rows[key] = found[1]
+            keys = [key for key in keys if key not in rows]
+        return rows
 
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         found: list[tuple[bytes, bytes]] = []
@@ -80,8 +99,11 @@ class PackedLayer:
             at = 0
             while (at := next((at for at in range(at, len(keys)) if run.may_have(keys[at])), len(keys))) < len(keys):
                 records, until = next(selected([run], Selection(keys[at], END)))
-                start, at = keys[at], bisect_left(keys, until, at)
-                found += core.read_records(core.merge_records([records], *Selection(start, keys[at - 1] + b"\0")))
+                start, at = at, bisect_left(keys, until, at)
+                wanted = keys[start:at]
+                is_sparse = len(wanted) < _SPARSE_KEYS
+                for low, high in zip(wanted, wanted, strict=True) if is_sparse else [(wanted[0], wanted[-1])]:
+                    found += core.read_records(core.merge_records([records], *Selection(low, high + b"\0")))
         return found
 
     def changes(
@@ -132,6 +154,12 @@ class PackedLayer:
             read = partial(self._entries, _Journal(self, height, is_whole=accounts is None))
             for _, key, postings in own:
                 yield height, key[1:], tuple(read(key[1:], offsets_in(postings or b""), explained, slice(None)))
+
+    def status_events(self, first: int, last: int) -> Iterator[tuple[int, Sequence[Any]]]:
+        pages = self._records(JOURNAL, PIECE_KEY.pack(first, 0), PIECE_KEY.pack(last + 1, 0), first, last)
+        for height, pieces in groupby(chain.from_iterable(pages), itemgetter(1)):
+            for entry in status_events_in(b"".join([piece for _, _, piece in pieces])):
+                yield height, entry
 
     def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
         for at, postings in self._postings(OF_STREAM + stream, height, NEWEST):

@@ -353,6 +353,12 @@ class IndexReader:
         self._require_state(height)
         return found[1] if found else None
 
+    def rows_at(self, table: int, keys: Collection[bytes], height: int) -> dict[bytes, bytes]:
+        """Like ``row`` for many keys, and several times faster. Keys without a row are left out."""
+        found = self._layer_at(height).rows_at(table, sorted(keys), height)
+        self._require_state(height)
+        return {key: row for key, row in found.items() if row is not None}
+
     def rows(
         self, table: int, height: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
@@ -414,6 +420,10 @@ class IndexReader:
         return self._of_period(
             first, last, lambda layer, *heights: layer.entries_between(*heights, accounts, explained=explained)
         )
+
+    def status_events(self, first: int, last: int) -> Iterator[tuple[int, Sequence[Any]]]:
+        """Yield (height, entry) for each change of a record's status, by height. An entry may come repeatedly."""
+        return self._of_period(first, last, lambda layer, *heights: layer.status_events(*heights))
 
     def _of_period(self, first: int, last: int, read: Callable[[Layer, int, int], Iterator[_T]]) -> Iterator[_T]:
         """Read a range of heights from the layers.

@@ -8,24 +8,24 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import groupby
+from itertools import chain, groupby
 from operator import itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.market.features.settlement.indexes import open_instructions
+from p2pledger.market.features.settlement.indexes import open_candidates
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
+from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
 from p2pledger.oversight.reports.successors import made_from
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.responses.history import ENTRY_KINDS, DealingEntry
 
-_STATUS_EVENT: Final = ENTRY_KINDS.index(DealingEntry)
 _ENDED: Final = ("settled", "cancelled", "rejected")
 _NUMBERED: Final = re.compile(r"/[0-9]+\Z")
 """The numeric suffix in the reference of a part or an allocation."""
@@ -64,9 +64,18 @@ class Instructions:
 
     def __init__(self, past: Past, read: Reading) -> None:
         self._index, self._read, self._base = past.index, read, past.index.base
-        self._books = lru_cache(4)(lambda height: Books(past.index.at(height)))
+        self._books = lru_cache(4)(self._books_at)
+        self._ending: dict[int, dict[bytes, bytes]] = {}
+        """For each block of the current batch of ``blocks``, the pointers of the instructions that end in it."""
         self._wholes = lru_cache(_MAX_CACHED)(self._wholes_of_block)
         self._first_settled = lru_cache(_MAX_CACHED)(self._first_settled_from)
+
+    def _books_at(self, height: int) -> Books:
+        if not (pointers := self._ending.get(height)):
+            return Books(self._index.at(height))
+        state = BulkState(self._index, height)
+        state.fetch(pointers)
+        return Books(state)
 
     def at(self, key: bytes, height: int) -> Found:
         books = self._books(height)
@@ -89,14 +98,19 @@ class Instructions:
         read = self._read
         if read.scope.reads_all:
             return True
-        return concerns(
-            Reading(self._index.at(found.height), read.block, read.reader, read.scope), found.key, found.row
-        )
+        return concerns(Reading(found.books.state, read.block, read.reader, read.scope), found.key, found.row)
 
     def open(self) -> Iterator[Found]:
         """Yield the instructions that are open at the report's last height, with one entry for each matched pair."""
-        height = self._read.block.height
-        return (Found(key, row, height, self._books(height)) for key, row in open_instructions(self._read))
+        index, height, candidates = self._index, self._read.block.height, open_candidates(self._read)
+        for start in range(0, len(candidates), _WINDOW_EVENTS):
+            self._check_time()
+            keys, state = candidates[start : start + _WINDOW_EVENTS], BulkState(index, height)
+            state.fetch(fetch_pointers(index, keys, height))
+            books = Books(state)
+            rows = {key: row for key in keys if (row := books.row(InstructionRow, key))}
+            state.fetch(fetch_pointers(index, [row.pair for row in rows.values() if row.pair], height))
+            yield from (Found(key, row, height, books) for key, row in rows.items() if row.is_open and row.is_principal)
 
     def ended(self, after: int) -> Iterator[Change]:
         """Yield the settlements, cancellations and rejections above a height."""
@@ -112,6 +126,7 @@ class Instructions:
         while heights:
             window, heights = heights[:size], heights[size:]
             found = dict(self._changes(*sorted((window[0], window[-1]))))
+            self._find_records(found)
             for height in window:
                 if height in found or height == window[0]:
                     self._check_time()
@@ -119,23 +134,29 @@ class Instructions:
             is_small = sum(map(len, found.values())) < _WINDOW_EVENTS
             size = min(2 * size, _MAX_WINDOW_BLOCKS) if is_small else max(1, size // 2)
 
+    def _find_records(self, blocks: Mapping[int, Sequence[Change]]) -> None:
+        """Look up the records of the instructions that end in these blocks. Pointers are scattered, so do it once."""
+        ending = {height: [each.key for each in changes if each.is_end] for height, changes in blocks.items()}
+        pointers = fetch_pointers(self._index, set(chain(*ending.values())), max(blocks)) if blocks else {}
+        self._ending = {
+            height: {key: pointers[key] for key in keys if key in pointers} for height, keys in ending.items()
+        }
+
     def _check_time(self) -> None:
         """Read one row, so that a state with a time limit can abort a long search."""
         self._read.version.get(InstructionRow.table, bytes(32))
 
     def _changes(self, first: int, last: int) -> Iterator[tuple[int, list[Change]]]:
-        for height, accounts in groupby(self._index.entries_between(first, last), itemgetter(0)):
-            entries: Iterable[Any] = (entry for _, _, own in accounts for entry in own)
-            wanted = _STATUS_EVENT, InstructionRow.table
-            events = {entry[3]: entry[5:7] for entry in entries if (entry[1], entry[2]) == wanted and entry[6]}
+        table = int(InstructionRow.table)
+        for height, entries in groupby(self._index.status_events(first, last), itemgetter(0)):
+            events = {entry[3]: entry[5:7] for _, entry in entries if entry[2] == table and entry[6]}
             yield height, [Change(height, key, *statuses) for key, statuses in sorted(events.items())]
 
     # --- parts, allocations and novated sides -------------------------------------------------------------------------
 
     def whole_of(self, piece: Found) -> Found | None:
         """Return the instruction from which a piece was split, as it was at that time; None if this is not a piece."""
-        row = piece.row
-        if not (_NUMBERED.search(row.reference) or (row.origin is Origin.PARTY and not row.pair)):
+        if not (_NUMBERED.search(piece.row.reference) or _may_be_side(piece)):
             return None
         created = self._created(piece)
         whole = self._wholes(created).get(piece.key)
@@ -225,6 +246,15 @@ class Instructions:
                 if change.after.startswith("cancelled") or books.row(Pieces, Pieces.key(change.key))
             )
         return {piece: key for key, row in rows if row.is_principal for piece in made_from(books, key, row)}
+
+
+def _may_be_side(found: Found) -> bool:
+    """Return whether a central counterparty may have made an instruction. Later terms may name another one."""
+    row = found.row
+    if row.origin is not Origin.PARTY or row.pair:
+        return False
+    market = market_of(found.books, row.calendar)
+    return market is not None and (row.by == market.central_counterparty or market.terms > 1)
 
 
 def _cuts(found: Found) -> Pieces:

@@ -139,6 +139,15 @@ class Counting(IndexReader):
         self.count += len(found)
         return found
 
+    def rows_at(self, table: int, keys: Any, height: int) -> dict[bytes, bytes]:
+        self.count += len(keys)
+        return super().rows_at(table, keys, height)
+
+    def status_events(self, *arguments: Any) -> Iterator[Any]:
+        for found in super().status_events(*arguments):
+            self.count += 1
+            yield found
+
     def entries_between(self, *arguments: Any) -> Iterator[Any]:
         for found in super().entries_between(*arguments):
             self.count += 1

@@ -186,9 +186,15 @@ def open_instructions(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
     elif _is_cycle_closing(read):
         rows = read.books.rows(InstructionRow)
     else:
-        keys = sorted({item.reference for item in read.scheduled(*_QUEUED)})
-        rows = ((key, row) for key in keys if (row := read.books.row(InstructionRow, key)))
+        rows = ((key, row) for key in open_candidates(read) if (row := read.books.row(InstructionRow, key)))
     return ((key, row) for key, row in rows if row.is_open and row.is_principal)
+
+
+def open_candidates(read: Reading) -> list[bytes]:
+    """Return sorted identifiers among which are all of ``open_instructions``, for a caller that reads them in bulk."""
+    if _is_cycle_closing(read):
+        return [key for key, _ in open_instructions(read)]
+    return sorted({item.reference for item in read.scheduled(*_QUEUED)})
 
 
 def _is_cycle_closing(read: Reading) -> bool:
