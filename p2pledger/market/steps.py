@@ -10,7 +10,6 @@ towards that one, and may exceed it.
 
 from __future__ import annotations
 
-from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -34,19 +33,19 @@ class StepBudget:
 
     limit: int = 2 * PARTY_STEPS
     spent: int = 0
-    by_party: Counter[bytes] = field(default_factory=Counter)
+    by_party: dict[bytes, int] = field(default_factory=dict)
     by_tasks: int = 0
 
     def admit(self, party: bytes) -> bool:
         """Return whether a party's next call may run in this block."""
-        if not (own := self.by_party[party]):
+        if not (own := self.by_party.get(party)):
             return self.spent < self.limit
         return own < PARTY_STEPS and 2 * self.spent < self.limit
 
     def charge(self, party: bytes, steps: int) -> None:
         if (excess := steps - PREPAID_STEPS) > 0:
             self.spent += excess
-            self.by_party[party] += excess
+            self.by_party[party] = self.by_party.get(party, 0) + excess
 
     def charge_task(self, steps: int) -> None:
         self.by_tasks += _TASK_STEPS + steps

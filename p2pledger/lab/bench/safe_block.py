@@ -134,16 +134,16 @@ def find_safe_block(workload: Workload, parameters: Parameters, block_work: int 
 
 def _worst_s(block: BlockCost) -> float:
     """Return a block's time if further parties had made the calls that it has deferred."""
-    runs, share = block.usage.runs.total(), block.usage.budget_share
+    runs, share = sum(block.usage.runs.values()), block.usage.budget_share
     if not (block.deferred and runs and 0 < share < 1):
         return max(block.cpu_s, 1e-6)
     further = min(block.deferred, runs * (1 / share - 1))
-    return block.cpu_s + further * block.usage.elapsed_ns.total() / runs / 1e9
+    return block.cpu_s + further * sum(block.usage.elapsed_ns.values()) / runs / 1e9
 
 
 def _method_costs(usage: Usage) -> tuple[MethodCost, ...]:
     costs = []
-    for method, time_ns in usage.elapsed_ns.most_common():
+    for method, time_ns in sorted(usage.elapsed_ns.items(), key=lambda item: -item[1]):
         ok, rejected, failed = (usage.runs[method, outcome] for outcome in ("ok", "rejected", "failed"))
         runs = ok + rejected + failed
         costs.append(

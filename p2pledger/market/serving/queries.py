@@ -308,13 +308,18 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
     name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MAX_VIEW_ARGUMENTS)
     height, version, root = state.final_height, _GivingWay(state), state.final_outcome.state_root
     # Views predict what happens next, so they use the rules of the next block.
-    block = BlockContext(
-        height, state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version
-    )
-    if name == SIMULATION_VIEW:
-        read = Reading(version, block, reader.key, reader)
-        return lambda: answers.ViewAnswer(height, root, pack(simulate_calls(read, arguments)))
-    return lambda: answers.ViewAnswer(height, root, views.view(version, block, reader.key, name, arguments, reader))
+    time_ms, spec, rules = state.final_block.header.time_ms, Chainspec.of(state.genesis), state.next_rules_version
+
+    def run() -> answers.ViewAnswer:
+        # A context has a dozen objects. Those of hundreds of waiting views would keep the garbage collector busy.
+        block = BlockContext(height, time_ms, spec, rules)
+        if name == SIMULATION_VIEW:
+            data = pack(simulate_calls(Reading(version, block, reader.key, reader), arguments))
+        else:
+            data = views.view(version, block, reader.key, name, arguments, reader)
+        return answers.ViewAnswer(height, root, data)
+
+    return run
 
 
 def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[[], answers.SeveralAnswer], int]:
