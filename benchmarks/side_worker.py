@@ -22,6 +22,7 @@ from peer_links import Links
 
 from p2pledger.cluster import local
 from p2pledger.cluster.nodes import HOST, Nodes
+from p2pledger.engine import system
 from p2pledger.lab.bench import worker
 from p2pledger.lab.bench.outage import run_with_outage
 from p2pledger.lab.bench.pretrade import Checker
@@ -57,6 +58,7 @@ async def measure(kind: str, plan: Plan, progress: Progress, rules: int, options
 def execute(task: dict[str, Any], progress: Progress) -> dict[str, Any]:
     source, rules = sys.argv[1:]
     os.environ.update(PYTHONPATH=source, PYTHONSAFEPATH="1")  # It affects only the nodes, which are started later.
+    system.is_fork_safe = lambda: False  # A release may have no fork server, and all sides must start alike.
     gc.disable()
     delays_ms = task["options"].pop("delays_ms", ())
     arguments = task["kind"], Plan(**task["plan"]), progress, int(rules), task["options"]

@@ -38,6 +38,7 @@ _PRELOADED = (
     "p2pledger.client.access.institution",
     "p2pledger.cluster.local",
     "p2pledger.engine.server.hosting.foreground",
+    "p2pledger.market.application",
     "p2pledger.market.index.migration",
     "p2pledger.market.index.service",
     "p2pledger.engine.server.hosting.process",

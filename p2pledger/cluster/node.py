@@ -21,6 +21,7 @@ import trio
 
 from p2pledger.client.access.directory import NodeState, ProcessIdentity
 from p2pledger.engine.directory.config import LOG_FILE
+from p2pledger.engine.server.hosting.fork_server import ForkServer
 from p2pledger.engine.server.running import ChainStatus
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
@@ -118,7 +119,7 @@ class Node(ABC):
         """Whether the node was started and has ended."""
 
     @abstractmethod
-    async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
+    async def _launch(self, reports: int, orders: int, is_closed: bool, fork_server: ForkServer | None) -> None:
         """Start the node with its ends of the report and control pipes, and set ``identity``.
 
         The caller closes both file descriptors when this returns.
@@ -156,17 +157,23 @@ class Node(ABC):
         await self._close_pipes()
 
     async def spawn(
-        self, *, skew_ms: float = 0.0, skipped_ms: tuple[int, int] = (0, 0), keeps_port: bool = False
+        self,
+        *,
+        skew_ms: float = 0.0,
+        skipped_ms: tuple[int, int] = (0, 0),
+        keeps_port: bool = False,
+        fork_server: ForkServer | None = None,
     ) -> None:
         """Start the node from the configuration in ``directory``. It is listening once ``wait_listening`` returns.
 
         Its clock starts with the given skew, and it runs the tasks that are left of the period ``skipped_ms``. A closed
-        node is reopened. It keeps its port if that is free, as does any node with ``keeps_port``.
+        node is reopened. It keeps its port if that is free, as does any node with ``keeps_port``. A process is a new
+        interpreter, unless there is a ``fork_server``.
         """
         # A clock that is to be ahead can be set after the start.
         waits = self.is_closed or keeps_port or skew_ms < 0
         if not self.is_closed:
-            await self._start(waits)
+            await self._start(waits, fork_server)
         clock = {"skip_ms": skipped_ms, "skew_ms": skew_ms}  # One command: a jump alone would count as an outage.
         if waits:
             self._order({"open": self.port if self.is_closed or keeps_port else 0, **clock})
@@ -175,12 +182,12 @@ class Node(ABC):
         self.state, self.port, self.votes, self.failure = "starting", 0, None, ""
         self.is_paused = self.is_closed = False
 
-    async def _start(self, is_closed: bool) -> None:
+    async def _start(self, is_closed: bool, fork_server: ForkServer | None) -> None:
         assert not self.is_running
         ready_read, ready_write = os.pipe()
         control_read, self._control = os.pipe()
         try:
-            await self._launch(ready_write, control_read, is_closed)
+            await self._launch(ready_write, control_read, is_closed, fork_server)
         except BaseException:
             os.close(ready_read)
             os.close(self._control)

@@ -28,6 +28,7 @@ from p2pledger.cluster.processes import NodeProcess
 from p2pledger.cluster.resume import waits_for
 from p2pledger.cluster.seats import external_validators, recorded_validators, refuse_external, with_seats
 from p2pledger.cluster.threads import NodeInThread, NodesThread
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import (
     NETWORK_FILE,
     SERVE_PARTIES_FILE,
@@ -37,6 +38,7 @@ from p2pledger.engine.directory.config import (
     write_config,
 )
 from p2pledger.engine.network.neighbours import neighbours_of
+from p2pledger.engine.server.hosting.fork_server import ForkServer
 from p2pledger.engine.server.loop.resources import processor_count
 from p2pledger.engine.server.safety_stop import require_no_stop
 from p2pledger.engine.storage.files import write_durably
@@ -69,6 +71,7 @@ class Nodes:
         self._degree = degree
         self._ready_within_s = ready_within_s
         self._thread = None if processes else NodesThread()
+        self._fork_servers: list[ForkServer] = []
         self._by_name: dict[str, Node] = {}
         self._saved: ClusterState | None = None
         self.changing = trio.Lock()
@@ -183,13 +186,21 @@ class Nodes:
                     nursery.start_soon(attempt, node, partial(do, node), nursery.cancel_scope)
             return not too_many()
 
+        async def spawn_all() -> bool:
+            fork_server = await self._fork_server_for(nodes)
+            try:
+                return await side_by_side(partial(self._spawn, fork_server=fork_server))
+            finally:
+                if fork_server is not None:
+                    fork_server.end_start()
+
         def too_many() -> bool:
             return bool(failures) and (len(failures) == len(nodes) or not self.can_be_a_quorum())
 
         crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * processor_count()))
         within_s = within_s or self._ready_within_s * crowding
         with trio.move_on_after(within_s) as timeout:
-            if await side_by_side(self._spawn) and await side_by_side(Node.wait_listening):
+            if await spawn_all() and await side_by_side(Node.wait_listening):
                 self.save_state()
                 self.send_faults()
                 self.send_peers()
@@ -223,7 +234,21 @@ class Nodes:
                 waiting.deadline = min(waiting.deadline, trio.current_time() + _OBSERVER_TIMEOUT_S)
             await trio.sleep(_POLL_INTERVAL_S)
 
-    async def _spawn(self, node: Node) -> None:
+    async def _fork_server_for(self, nodes: Sequence[Node]) -> ForkServer | None:
+        """Return a server that loads the code once for these nodes, or None if each has to be a new interpreter.
+
+        Forked nodes have equal hash seeds and addresses. An application that depends on those would seem deterministic.
+        """
+        count = sum(isinstance(node, NodeProcess) and not node.is_closed for node in nodes)
+        if count < 2 or self.consortium.genesis.application or not system.is_fork_safe():
+            return None
+        for ended in [each for each in self._fork_servers if each.has_ended]:
+            self._fork_servers.remove(ended)
+            await ended.aclose()
+        self._fork_servers.append(fork_server := ForkServer(self.directory))
+        return fork_server
+
+    async def _spawn(self, node: Node, fork_server: ForkServer | None) -> None:
         """Start one node. Raises BadConfiguration if its key or configuration is invalid, or it has a safety stop."""
         require_no_stop(node.directory)
         if node.is_closed:
@@ -245,7 +270,9 @@ class Nodes:
         (node.directory / SERVE_PARTIES_FILE).touch()
         # Nobody would tell an external validator a new port.
         keeps_port = bool(node.port and self.external())
-        await node.spawn(skew_ms=self.ahead_ms, skipped_ms=self.skipped_ms, keeps_port=keeps_port)
+        await node.spawn(
+            skew_ms=self.ahead_ms, skipped_ms=self.skipped_ms, keeps_port=keeps_port, fork_server=fork_server
+        )
         node.skip_time(*self.skipped_ms)  # Time may have advanced during the launch.
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
@@ -322,13 +349,15 @@ class Nodes:
     async def stop(self) -> None:
         """Stop all nodes gracefully."""
         await self._with_all(lambda node: node.stop())
-        self._end()
+        await self._end()
 
     async def kill(self) -> None:
         await self._with_all(lambda node: node.kill())
-        self._end()
+        await self._end()
 
-    def _end(self) -> None:
+    async def _end(self) -> None:
+        while self._fork_servers:
+            await self._fork_servers.pop().aclose()
         if self._thread is not None:
             self._thread.end()
 

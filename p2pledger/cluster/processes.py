@@ -15,6 +15,7 @@ import trio
 from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.engine.server.hosting.children import module_command, open_child
+from p2pledger.engine.server.hosting.fork_server import ForkedProcess, ForkServer, node_arguments
 
 
 class NodeProcess(Node):
@@ -22,7 +23,7 @@ class NodeProcess(Node):
 
     def __init__(self, name: str, key: bytes, directory: Path) -> None:
         super().__init__(name, key, directory)
-        self._process: trio.Process | None = None
+        self._process: trio.Process | ForkedProcess | None = None
 
     @property
     def is_running(self) -> bool:
@@ -33,10 +34,16 @@ class NodeProcess(Node):
         """Whether the process was started and has ended."""
         return self._process is not None and not self.is_running
 
-    async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
-        command = module_command("p2pledger.server", str(self.directory))
-        command += ["--ready-fd", str(reports), "--control-fd", str(orders), *["--closed"] * is_closed]
-        self._process = await open_child(command, self.output, stdin=subprocess.DEVNULL, pass_fds=(reports, orders))
+    async def _launch(self, reports: int, orders: int, is_closed: bool, fork_server: ForkServer | None) -> None:
+        if fork_server is None:
+            command = module_command("p2pledger.server", *node_arguments(self.directory, reports, orders, is_closed))
+            self._process = await open_child(command, self.output, stdin=subprocess.DEVNULL, pass_fds=(reports, orders))
+        else:
+            try:
+                self._process = await fork_server.fork(self.directory, self.output, reports, orders, is_closed)
+            except ConnectionError:
+                what, why = f"node {self.name} cannot be started", "the process that loads its code has ended"
+                raise NodeFailed(what, why=self.log_tail() or why, where=str(fork_server.output)) from None
         self.identity = ProcessIdentity.of(self._process.pid)
 
     async def wait_ended(self) -> None:

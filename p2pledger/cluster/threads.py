@@ -19,6 +19,7 @@ from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node
 from p2pledger.engine.directory.config import load_config
 from p2pledger.engine.server.hosting.control_pipe import Reporter, run_controlled_node
+from p2pledger.engine.server.hosting.fork_server import ForkServer
 from p2pledger.engine.server.hosting.open_files import raise_open_file_limit
 from p2pledger.primitives.errors import InvalidInput, leaf_exceptions
 
@@ -74,7 +75,7 @@ class NodeInThread(Node):
     def has_ended(self) -> bool:
         return self._ended is not None and self._ended.is_set()
 
-    async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
+    async def _launch(self, reports: int, orders: int, is_closed: bool, fork_server: ForkServer | None) -> None:
         reports, orders = os.dup(reports), os.dup(orders)
         ended, scope, home = trio.Event(), trio.CancelScope(), trio.lowlevel.current_trio_token()
 

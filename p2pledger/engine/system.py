@@ -368,6 +368,11 @@ def child_pids(pid: int) -> list[int]:
     return [int(child) for child, parent in rows if int(parent) == pid]
 
 
+def is_fork_safe() -> bool:
+    """Return whether a process with one thread may fork and go on. On macOS, system libraries start hidden threads."""
+    return sys.platform == "linux" and _HAS_PROC
+
+
 def signal_on_parent_death(number: int) -> None:
     """Request a signal when the thread that started this process ends. Only Linux sends one."""
     if prctl := _libc_function("prctl"):

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from p2pledger import Cluster, core
+from p2pledger.engine import system
 from p2pledger.primitives.reasons import Reason
 from tests.polling import await_until
 
@@ -49,6 +50,7 @@ async def test_injected_faults_leave_all_nodes_running_with_one_root(tmp_path, m
     healed_ms = int((now + timedelta(days=3)).timestamp() * 1_000)
     (tmp_path / "sitecustomize.py").write_text(INJECTION.format(healed_ms=healed_ms))
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH")))))
+    monkeypatch.setattr(system, "is_fork_safe", lambda: False)  # Each node chooses its core before it imports it.
     async with Cluster(NODES, seed=7, ready_within_s=180) as cluster:
         ledger = await cluster.ledger("broker-1")
         party = (await ledger.names()).accounts["broker-1"]
