@@ -21,6 +21,13 @@ KEY_PERIOD_KEY = bytes((161,)) + bytes(80)
 SUB_ACCOUNT_KIND = bytes((168,))
 FLAGGING_KEY = bytes((110,)) + bytes(80)
 
+# Deadlines, as in p2pledger.primitives.chain.validity.
+DEADLINES_VERSION = 10
+MIN_DEADLINE_MS = 2**40
+LONG_LIVED_STEP_MS = 60_000
+SHORT_LEAD_MS = 300_000
+LONG_LEAD_MS = 90_000_000
+
 # The reason codes that plain transactions can end with. A test holds them against the one table
 # in p2pledger.primitives.reasons, which this floor must not import.
 REASON_OK = 0
@@ -268,15 +275,21 @@ def execute_transaction(
     fee: int,
     room: int,
     time_ms: int | None = None,
+    rules_version: int = 1,
 ) -> tuple[int, int, int]:
     """Execute one plain transaction by the protocol's rules 1 to 6.
 
     Return (receipt code, operation index, fee paid). The fee is at most `room`.
     """
     replay_key = row.valid_until.to_bytes(8, "big") + row.id
-    if row.valid_until < height:
+    position, lead = height, replay_window
+    if row.valid_until >= MIN_DEADLINE_MS and rules_version >= DEADLINES_VERSION:
+        if time_ms is None:
+            raise Undecided
+        position, lead = time_ms, LONG_LEAD_MS if row.valid_until % LONG_LIVED_STEP_MS == 0 else SHORT_LEAD_MS
+    if row.valid_until < position:
         return REASON_EXPIRED, WHOLE_TRANSACTION, 0
-    if row.valid_until > height + replay_window:
+    if row.valid_until > position + lead:
         return REASON_TOO_FAR_AHEAD, WHOLE_TRANSACTION, 0
     if tables.get(TABLE_REPLAY, replay_key) is not None:
         return REASON_DUPLICATE, WHOLE_TRANSACTION, 0

@@ -445,7 +445,7 @@ class Branch:
                     return i
                 try:
                     code, operation, paid = execute_transaction(
-                        tables, columns.data, row, at_height, window, due, room, time_ms
+                        tables, columns.data, row, at_height, window, due, room, time_ms, rules
                     )
                 except Undecided:
                     return i

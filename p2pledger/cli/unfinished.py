@@ -138,12 +138,14 @@ class RunningCommand:
 
     def keep_refused(self, open_until: int) -> str:
         """Keep the record of a refused transaction that may still settle. Return the explanation, if there is one."""
+        from p2pledger.primitives.chain.validity import validity_text
+
         if self._outbox is None:
             return ""
         self._is_undecided = True
         return (
-            f"note: the refused transaction may still settle until height {open_until}. Until then a repeat sends it "
-            "again, with the same maximum fee, and afterwards a new one"
+            f"note: the refused transaction may still settle until {validity_text(open_until)}. Until then a repeat "
+            "sends it again, with the same maximum fee, and afterwards a new one"
         )
 
     def describe_unfinished(self) -> tuple[str, str]:

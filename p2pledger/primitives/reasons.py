@@ -36,7 +36,7 @@ class Reason(IntEnum):
         return reason
 
     OK = 0, "All operations were executed."
-    EXPIRED = 1, "The transaction's last valid height has passed."
+    EXPIRED = 1, "The transaction's last valid time or height has passed."
     TOO_FAR_AHEAD = 2, "The transaction is valid for longer than the replay window allows."
     DUPLICATE = 3, "The same transaction was executed before."
     FEE_TOO_LOW = 4, "The fee exceeds the payer's maximum fee."

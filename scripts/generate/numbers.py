@@ -95,6 +95,7 @@ from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
 from p2pledger.market.holdings.pacing import Pass
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
+from p2pledger.primitives.chain import validity
 from p2pledger.primitives.chain.idempotency import MAX_COMPARED
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS, Parameters
 from p2pledger.primitives.chain.transactions import MAX_REFERENCE_BYTES
@@ -336,6 +337,15 @@ def header() -> str:
                 "USED_KEYS_COMPARED_WITH_EXPIRY": MAX_COMPARED_WITH_EXPIRY,
                 "IDEMPOTENCY_DAYS": 1 + [field.name for field in fields(Parameters)].index("idempotency_days"),
                 "DEFAULT_IDEMPOTENCY_DAYS": DEFAULT_IDEMPOTENCY_DAYS,
+            },
+        ),
+        (
+            "The deadlines of transactions",
+            {
+                "MIN_DEADLINE_BITS": validity.MIN_DEADLINE_MS.bit_length() - 1,
+                "LONG_LIVED_STEP_MS": validity.LONG_LIVED_STEP_MS,
+                "SHORT_LEAD_MS": validity.SHORT_LEAD_MS,
+                "LONG_LEAD_MS": validity.LONG_LEAD_MS,
             },
         ),
         ("The longest reference of a transfer", {"MAX_PAYMENT_REFERENCE": MAX_REFERENCE_BYTES}),

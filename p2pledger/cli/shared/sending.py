@@ -175,13 +175,14 @@ class Ending:
         """Print the outcome in one line, and explain a refusal. A transaction with a single ``operation`` is called by
         that name; ``made`` is the identifier of the object that it created.
         """
+        from p2pledger.primitives.chain.validity import validity_text
         from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
         from p2pledger.primitives.responses.labels import label_assets
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
         repeat = "the earlier transaction has settled now" if self.has_settled_now else "nothing new was done"
         reported = f"{self.id.hex()}  " + (
-            f"(a repeat: {repeat})" if self.first else f"valid until height {self.valid_until}"
+            f"(a repeat: {repeat})" if self.first else f"valid until {validity_text(self.valid_until)}"
         )
         if self.code == 0:
             print(f"{good} at height {self.height}  {reported}")
@@ -277,6 +278,7 @@ async def _finish_interrupted(
     ``new`` is the transaction that this run would send, and ``keypairs`` would sign it.
     """
     from p2pledger.primitives.chain.transactions import SignedTransaction
+    from p2pledger.primitives.chain.validity import has_expired, validity_text
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.schema.salts import digest_of
     from p2pledger.primitives.text.dates import time_text
@@ -295,7 +297,7 @@ async def _finish_interrupted(
             height_before = await client.final_height()
         first = await _submit(client, body, data, command.arguments.get("timeout", 60.0))
     except P2PLedgerError as error:
-        if client.seen_height >= body.valid_until:
+        if has_expired(body.valid_until, client.seen_height, client.signing_clock.now_ms()):
             error.hint = ". ".join(filter(None, (error.hint, command.how_to_start_anew)))
         raise
     if first.ok:
@@ -310,7 +312,7 @@ async def _finish_interrupted(
         raise InvalidInput(
             f"the maximum fee cannot rise while transaction {body.id.hex()} may still settle",
             why="both would settle if the network lowered its fee",
-            hint=f"Repeat the command after height {first.open_until:,}. The present height is {client.seen_height:,}",
+            hint=f"Repeat the command after {validity_text(first.open_until)}",
             code="interrupted_earlier",
         )
     has_other_signer = first.code == Reason.UNAUTHORISED and new is not None and new.fee_payer != body.fee_payer

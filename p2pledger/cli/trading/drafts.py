@@ -183,11 +183,12 @@ def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = Tru
     from p2pledger.client.api.drafting.draft_stamps import require_usable
     from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.client.api.reading.signer_context import fetch_key_names
+    from p2pledger.client.api.sending.clocks import read_node_clock
     from p2pledger.primitives.errors import P2PLedgerError
 
     draft = Draft.load(file, _names_of_members(directory))
 
-    async def query(remote: RemoteNetwork) -> tuple[Names, int]:
+    async def query(remote: RemoteNetwork) -> tuple[Names, int, int]:
         async with remote.connect(node=node) as client:
             names = await names_with_descriptions(client, await known_names(client, remote), draft.shown_operations)
             shared = [account for account, policy in draft.asked.items() if len(policy.keys) > 1]
@@ -195,17 +196,18 @@ def _known(file: Path, directory: Path, node: str, *, allows_similar: bool = Tru
             await check_file(client, draft, allows_similar=allows_similar)
             if to_sign and draft.transaction.network_id == client.genesis.network_id:
                 await require_usable(client, draft, "file")
-            return names, await client.final_height()
+            clock = await read_node_clock(client)
+            return names, clock.height, clock.time_ms
 
     try:
         remote = RemoteNetwork(directory)
-        draft.names, height = trio.run(query, remote)
+        draft.names, height, time_ms = trio.run(query, remote)
     except P2PLedgerError as error:
         if node or error.code in ("already_booked", "draft_ended", "expired", "other_route", "unstamped_draft"):
             raise
         echo(f"no ledger was asked, so amounts are smallest units: {error.what}")
         return draft
-    return draft.check(remote.consortium.genesis.network_id, height)
+    return draft.check(remote.consortium.genesis.network_id, height, time_ms)
 
 
 def _names_of_members(directory: Path) -> Names:

@@ -254,7 +254,7 @@ def show(
     valid_until: Annotated[
         int | None,
         typer.Option(
-            "--valid-until", min=0, max=2**63 - 1, help="Its last valid height, as printed when it was sent; optional."
+            "--valid-until", min=0, max=2**63 - 1, help="Its valid_until, as --json or an error gave it; optional."
         ),
     ] = None,
     *,
@@ -262,7 +262,7 @@ def show(
 ) -> None:
     """Look up the outcome of a transaction. Exit code 1 if it was refused, or is not on the ledger.
 
-    Nodes keep outcomes for the replay window; earlier ones need an index.
+    Nodes keep an outcome until its transaction expires; earlier ones need an index.
 
     \b
     Example: p2pledger tx show ID
@@ -272,7 +272,8 @@ def show(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.preparing.references import find_unique_match
     from p2pledger.client.api.reading.labels import fetch_refusal_labels
-    from p2pledger.client.api.reading.transaction_lookup import outcomes_from_index
+    from p2pledger.client.api.reading.transaction_lookup import is_past, outcomes_from_index
+    from p2pledger.primitives.chain.validity import validity_text
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 
@@ -282,7 +283,7 @@ def show(
 
     labels: dict[bytes, str] = {}
 
-    async def run() -> tuple[bytes, int, int, Any]:
+    async def run() -> tuple[bytes, int, int, Any, bool]:
         async with RemoteNetwork(common.directory).connect(node=common.node) as client:
             if len(identifier) == 64 and valid_until is not None:
                 wanted, last = bytes.fromhex(identifier), valid_until
@@ -298,13 +299,13 @@ def show(
                     height, outcomes = await outcomes_from_index(client, (wanted,))
                     if outcome := outcomes.get(wanted):
                         labels.update(await fetch_refusal_labels(client, outcome.rule))
-                    return wanted, valid_until or 0, height, outcome
+                    return wanted, valid_until or 0, height, outcome, await is_past(client, valid_until or 0, height)
             answer = await client.lookup([(last, wanted)])
             if line := answer.lines[0]:
                 labels.update(await fetch_refusal_labels(client, line.rule))
-            return wanted, last, answer.height, line
+            return wanted, last, answer.height, line, line is not None or await is_past(client, last, answer.height)
 
-    wanted, valid_until, final_height, line = trio.run(run)
+    wanted, valid_until, final_height, line, is_decided = trio.run(run)
     if common.as_json:
         found = {
             "height": None if line is None else line.height,
@@ -320,9 +321,9 @@ def show(
         emit("p2pledger.tx.show/1", {**values, "final_height": final_height})
     elif line is None:
         print(f"not found  {wanted.hex()}")
-        echo(f"not on the ledger at height {final_height} as valid until height {valid_until}")
-        if final_height < valid_until:
-            echo("it may still become final; is --valid-until the height that was printed when it was sent?")
+        echo(f"not on the ledger at height {final_height} as valid until {validity_text(valid_until)}")
+        if not is_decided:
+            echo("it may still become final; is --valid-until the number that was printed when it was sent?")
         else:
             echo("it can no longer become final; one that was final long ago is not remembered under its id")
     else:

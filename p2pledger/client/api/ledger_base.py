@@ -73,6 +73,7 @@ from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.conversions import convert_argument
@@ -702,12 +703,11 @@ async def build_draft(
 
     signers = await _fetch_required_signers(client, operations, may_be_none=bool(payer))
     accounts = (payer, *signers) if payer else signers
-    window = client.genesis.parameters.replay_window
     requested = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     local = {*names.keys.values(), *held_keys}
     author = next((one for one, policy in requested.items() if local & dict(policy.keys).keys()), accounts[0])
     stamped = await with_stamp(client, operations, once, author, signers)
-    transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_heights=window)
+    transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_for_s=DRAFT_VALIDITY_S)
     return Draft(transaction, requested, names=await names_with_descriptions(client, names, operations))
 
 

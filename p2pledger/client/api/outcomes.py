@@ -8,6 +8,7 @@ from typing import Final, Self
 
 from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
 from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.chain.validity import validity_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import opened_account_id
@@ -34,7 +35,7 @@ class Refused(P2PLedgerError):
     def __init__(self, outcome: Outcome) -> None:
         reason = outcome.reason
         hint = (
-            f"The same signed transaction may still settle until height {outcome.open_until}"
+            f"The same signed transaction may still settle until {validity_text(outcome.open_until)}"
             if outcome.open_until
             else ""
         )
@@ -58,7 +59,8 @@ class Outcome:
 
     ``rule`` names the permission, regulatory order or calendar that refused it. Height 0 means that the node refused
     it. The ledger does not record a refusal for missing authority or a missing fee, so the same bytes may still settle
-    up to the height ``open_until``; 0 means that they cannot.
+    up to ``open_until``, which is the transaction's ``valid_until``: a Unix time in milliseconds if it is at least
+    2^40, and else a height. 0 means that they cannot.
 
     ``objects`` has, for each operation of a successful transaction, the hexadecimal identifier of the record that it
     created, or "". ``Client.wait_settled`` and the streams know only transaction ids, and leave it empty.

@@ -49,6 +49,7 @@ from p2pledger.engine.node.trials import Refusals, Trials
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
 from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord
+from p2pledger.primitives.chain.validity import has_expired
 from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import SignerFailed
@@ -116,7 +117,7 @@ class Intake:
         self._own_key = home.keypair.public_key
         self._makers = BatchMakers(home.genesis, home.epochs)
         self.pool = BatchPool(self._parameters, self._makers.is_outside_genesis)
-        self.submissions = SubmissionTracker(self._parameters, home.archive)
+        self.submissions = SubmissionTracker(self._parameters, home.archive, self._next_block)
         self._retention = retention_of(home.archive)
         self._backlog = Backlog()
         self.fast_lane = FastLane(self._network_id, self._parameters, urgent)
@@ -392,6 +393,10 @@ class Intake:
             self._own_key, self._family.validators.epoch
         )
 
+    def _next_block(self) -> tuple[int, int]:
+        """Return the time and the rules version that a block would have now."""
+        return self._host.clock.time_ms(self._chain.root, self._out.now_ms), self._rules_version
+
     @property
     def _rules_version(self) -> int:
         """The rules version of the next block, as far as this node knows."""
@@ -602,7 +607,7 @@ class Intake:
         if joined and batch.count and batch.epoch <= home.epochs.epoch_after(joined):
             for at in (0, batch.count - 1):
                 until, identifier = batch.valid_until(at), batch.ids[32 * at : 32 * at + 32]
-                if until <= home.final_height or read_replay_row(home.final_version, until, identifier) is not None:
+                if self._has_expired(until) or read_replay_row(home.final_version, until, identifier) is not None:
                     self.pool.doubtful.add(batch.digest)
 
     def is_batch_missing(self, digest: bytes) -> bool:
@@ -749,4 +754,7 @@ class Intake:
         """Return whether this is a batch of this node's clients that still has an unexpired transaction."""
         held = self.pool.open[digest]
         valid_until = (held.columns.valid_until(index) for index in range(held.columns.count))
-        return bool(held.segments) and any(height > self._host.final_height for height in valid_until)
+        return bool(held.segments) and not all(map(self._has_expired, valid_until))
+
+    def _has_expired(self, valid_until: int) -> bool:
+        return has_expired(valid_until, self._host.final_height, self._host.final_block.header.time_ms)

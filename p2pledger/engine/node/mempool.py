@@ -39,7 +39,7 @@ _REASON_BY_CODE: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A submitted transaction: its bytes, its id, the last height at which it is valid, and its signature count."""
+    """A submitted transaction: its bytes, its id, its last valid height or time, and its signature count."""
 
     data: bytes
     id: bytes
@@ -105,9 +105,9 @@ class CheckedTransactions(Sequence[Candidate | Reason]):
         ids, rows = self._columns.ids, enumerate(self._rows[:limit])
         return [(ids[32 * row : 32 * row + 32], self.transactions[at]) for row, at in rows if at not in self.reasons]
 
-    def expiry_heights(self) -> list[int]:
-        """Return the expiry heights of all transactions. Valid only if none was refused."""
-        return list(map(self._columns.valid_until, range(len(self))))
+    def expiries(self) -> set[int]:
+        """Return the distinct ``valid_until`` of all transactions. Valid only if none was refused."""
+        return set(map(self._columns.valid_until, range(len(self))))
 
     def signature_counts(self) -> list[int]:
         """Return the signature counts of all transactions. Valid only if none was refused."""

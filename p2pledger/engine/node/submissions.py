@@ -12,7 +12,7 @@ twice, clients get the first outcome.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import field
 from itertools import chain
@@ -31,6 +31,8 @@ from p2pledger.engine.node.retention import retention_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import RuleNamesByIndex
 from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.validity import check_validity, is_deadline
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
@@ -59,9 +61,13 @@ class SubmissionGroup:
 
 
 class SubmissionTracker:
-    """Tracks one node's client submissions. In its methods ``root`` is the newest final, executed block."""
+    """Tracks one node's client submissions. In its methods ``root`` is the newest final, executed block.
 
-    def __init__(self, parameters: Parameters, archive: Archive) -> None:
+    ``next_block`` returns the time and the rules version that a block would have now.
+    """
+
+    def __init__(self, parameters: Parameters, archive: Archive, next_block: Callable[[], tuple[int, int]]) -> None:
+        self._next_block = next_block
         self.mempool = Mempool(parameters)
         self._parameters = parameters
         self._archive = archive
@@ -197,8 +203,7 @@ class SubmissionTracker:
         transactions = checked.transactions
         if checked.reasons or not self._pending.isdisjoint(transactions) or len(set(transactions)) < len(transactions):
             return False
-        height, heights = root.block.height, checked.expiry_heights()
-        if heights and not height < min(heights) <= max(heights) <= self._max_valid_until(height):
+        if any(self._check_validity(each, root) is not Reason.OK for each in checked.expiries()):
             return False
         assert root.outcome is not None
         return not root.outcome.version.has_any(Table.REPLAY, checked.replay_keys())
@@ -243,20 +248,27 @@ class SubmissionTracker:
             if client not in watchers:
                 watchers.append(client)
             return Reason.ALREADY_PENDING
-        height = root.block.height
-        if candidate.valid_until <= height:
-            return Reason.EXPIRED
-        if candidate.valid_until > self._max_valid_until(height):
-            return Reason.TOO_FAR_AHEAD
+        if (validity := self._check_validity(candidate.valid_until, root)) is not Reason.OK:
+            return validity
         row = _read_replay_row(root, candidate.valid_until, candidate.id)
         if row is not None:
             executed.append(self._report_earlier_outcome(client, candidate.id, row, root))
             return Reason.DUPLICATE
         return Reason.OK if self.mempool.has_room(sender, len(candidate.data)) else Reason.BUSY
 
-    def _max_valid_until(self, height: int) -> int:
-        """Return the greatest acceptable ``valid_until``. It allows one extra height, since this node may lag."""
-        return height + 1 + self._parameters.replay_window
+    def _check_validity(self, valid_until: int, root: Entry) -> Reason:
+        """Return ``EXPIRED`` if a final block proves it, ``TOO_FAR_AHEAD`` if the next block would say so, or ``OK``.
+
+        A deadline that has passed only by the clock is admitted. Its block is the proof that an idle network lacks.
+        """
+        header, window = root.block.header, self._parameters.replay_window
+        if not is_deadline(valid_until):
+            return check_validity(valid_until, header.height + 1, header.time_ms, window, header.protocol_version)
+        time_ms, rules_version = self._next_block()
+        if Gate.DEADLINES.applies(rules_version) and valid_until <= header.time_ms:
+            return Reason.EXPIRED
+        verdict = check_validity(valid_until, header.height + 1, time_ms, window, rules_version)
+        return Reason.OK if verdict is Reason.EXPIRED else verdict
 
     @property
     def _retry_after_ms(self) -> int:

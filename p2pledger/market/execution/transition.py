@@ -3,7 +3,7 @@
 A block names batches; here they arrive as columns, checked and in the order in which the block names them.
 ``_execute_one`` applies these rules to each transaction, as in docs/reference/protocol/transactions.md:
 
-    1. it is valid neither for a height that has passed nor for one too far ahead,
+    1. its last valid height or time has not passed, and is not too far ahead,
     2. it was not executed before,
     3. the fee is not above what the payer allows,
     4. all required accounts have signed it, a posted draft or an approval request, checked against the state before it,
@@ -67,6 +67,7 @@ from p2pledger.market.conditions.parameter_changes import block_gas
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.repeats import forget_private_ids
 from p2pledger.market.conditions.sub_accounts import require_customer_business
+from p2pledger.market.conditions.validity import validity_in
 from p2pledger.market.containment import (
     BULK_OPERATIONS,
     contain,
@@ -77,6 +78,7 @@ from p2pledger.market.containment import (
 )
 from p2pledger.market.execution.closed_registers import require_registers_open
 from p2pledger.market.execution.due_budget import DueBudget
+from p2pledger.market.execution.expiry import forget_expired
 from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
@@ -188,9 +190,9 @@ def _execute(
     window, least_fee = parameters.replay_window, parameters.least_fee
     with parent.branch() as branch:
         elections.open_block(branch, header, spec)
-        # An expired transaction is refused by its height alone. Each block forgets more than it adds.
+        # Each block forgets more than it adds.
         limit = _MAX_FORGOTTEN + sum(batch.count for batch in batches) if block.has(Gate.PAGED_EXPIRY) else None
-        branch.delete_below(Table.REPLAY, block.height.to_bytes(8, "big"), limit)
+        forget_expired(branch, block, limit)
         forget_finished_orders(branch, block, limit)
         if block.has(Gate.OFFERS_KEEP_THEIR_TERMS):
             forget_ended_offers(branch, block, limit or _MAX_FORGOTTEN)
@@ -481,10 +483,8 @@ def _execute_one(
         return refused(Reason.NOT_IN_FORCE)
 
     # Rule 1: validity.
-    if transaction.valid_until < block.height:
-        return refused(Reason.EXPIRED)
-    if transaction.valid_until > block.height + parameters.replay_window:
-        return refused(Reason.TOO_FAR_AHEAD)
+    if (validity := validity_in(block, transaction.valid_until)) is not Reason.OK:
+        return refused(validity)
 
     # Rule 2: replay.
     remembered = replay_key(transaction.valid_until, signed.id)

@@ -108,7 +108,7 @@ def _records(read: Reading, name: str, digits: str) -> Iterator[IdentifierLine]:
 def _transactions(read: Reading, digits: str) -> Iterator[IdentifierLine]:
     """Yield the transactions with this prefix.
 
-    Receipts sort by their last valid height, so this takes two reads for each height of the replay window.
+    Receipts sort by ``valid_until``, so this takes two reads for each of its values.
     """
     after = None
     while may_find_transactions(read, digits) and (page := read.version.scan(Table.REPLAY, b"", after, 1)):

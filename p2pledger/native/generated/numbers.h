@@ -162,6 +162,7 @@ enum {
     GATE_COMPOSED_CALLS = 10,
     GATE_ROLES_AND_REVERSE_SCANS = 10,
     GATE_EVENTS_OUTLAST_THEIR_BLOCK = 10,
+    GATE_DEADLINES = 10,
     GATE_METERED_APPLICATIONS = 10,
 };
 
@@ -454,6 +455,14 @@ enum {
     USED_KEYS_COMPARED_WITH_EXPIRY = 64,
     IDEMPOTENCY_DAYS = 34,
     DEFAULT_IDEMPOTENCY_DAYS = 5,
+};
+
+/* The deadlines of transactions. */
+enum {
+    MIN_DEADLINE_BITS = 40,
+    LONG_LIVED_STEP_MS = 60000,
+    SHORT_LEAD_MS = 300000,
+    LONG_LEAD_MS = 90000000,
 };
 
 /* The longest reference of a transfer. */

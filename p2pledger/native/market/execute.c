@@ -908,10 +908,17 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     if (guarding > RULED || (row->approved && !is_usual_step(execution, step, row)))
         return UNDECIDED;
 
-    /* Rules 1 to 3 */
-    if (row->valid_until < execution->place->height)
+    /* Rules 1 to 3. primitives/chain/validity.py explains deadlines. */
+    uint64_t position = execution->place->height, lead = execution->place->replay_window;
+    if (row->valid_until >> MIN_DEADLINE_BITS != 0 && execution->place->rules_version >= GATE_DEADLINES) {
+        if (!execution->place->judges_rules)
+            return UNDECIDED;
+        position = execution->place->time_ms;
+        lead = row->valid_until % LONG_LIVED_STEP_MS == 0 ? LONG_LEAD_MS : SHORT_LEAD_MS;
+    }
+    if (row->valid_until < position)
         reason = P2L_REASON_EXPIRED;
-    else if (row->valid_until - execution->place->height > execution->place->replay_window)
+    else if (row->valid_until - position > lead)
         reason = P2L_REASON_TOO_FAR_AHEAD;
     else if (is_remembered(execution, step))
         reason = P2L_REASON_DUPLICATE;

@@ -102,7 +102,7 @@ class Parameters:
 
     replay_window: int = 10_000
     """How many blocks ahead a transaction's last valid height may be. The ledger remembers the transaction until
-    then.
+    then. It does not limit a transaction that expires at a time.
     """
     max_operations: int = 256
     """The maximum number of operations in one transaction."""

@@ -438,7 +438,8 @@ def decode_stored_operation(data: bytes) -> Operation:
 class Transaction:
     """The body of a transaction, which its signers sign. All operations succeed, or nothing changes.
 
-    ``valid_until`` is a height. ``salt`` (16 bytes) distinguishes otherwise equal transactions. ``fee_payer`` must sign
+    ``valid_until`` is a height, or from rules version 10 on a Unix time in milliseconds.
+    ``salt`` (16 bytes) distinguishes otherwise equal transactions. ``fee_payer`` must sign
     too. ``once`` needs rules version 7.
     """
 

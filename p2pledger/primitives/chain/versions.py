@@ -246,6 +246,8 @@ class Gate(Enum):
     ROLES_AND_REVERSE_SCANS = 10, "An application's transaction can read its caller's roles, and scan in reverse."
     EVENTS_OUTLAST_THEIR_BLOCK = 10, "An application's event is not displaced by later events of its own block."
 
+    DEADLINES = 10, "A transaction can expire at a time instead of a height."
+
     METERED_APPLICATIONS = (
         10,
         "A new version of an application counts its computation, and calls share a block's steps.",

@@ -76,7 +76,6 @@ _MAX_PER_ROUND: Final = 1_024
 _MAX_UNCHECKED: Final = 1_024
 _ENVELOPE_BYTES: Final = 512
 """An upper bound on the size of a transaction without its operations, in bytes per signer."""
-_VALID_HEIGHTS: Final = 1_000
 _FINAL_WITHIN_S: Final = 30.0
 _CERTIFIED_WITHIN_S: Final = 1.0
 """Time after which a source that has not certified its newest state is prompted to make a block."""
@@ -178,7 +177,7 @@ class _Sender:
             return []
         if trio.current_time() >= self._fee_due_s:
             self._fee, self._fee_due_s = await client.least_fee(), trio.current_time() + _FEE_REFRESH_S
-        valid_until = client.seen_height + min(_VALID_HEIGHTS, genesis.parameters.replay_window)
+        valid_until = await client.next_valid_until()
         keypairs = client.key_replacements.with_successors(self._keypairs)
 
         def sign() -> list[bytes]:

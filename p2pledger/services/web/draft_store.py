@@ -18,6 +18,7 @@ from typing import Final
 
 from p2pledger.client.api.drafting.drafts import MAX_DRAFT_BYTES, Draft
 from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.chain.validity import has_expired
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.problems import Problematic
@@ -48,7 +49,7 @@ class Tray:
     def put(self, context: ReadContext, proposer: bytes, draft: Draft) -> Waiting:
         """Store a draft, merging the signatures of a stored copy. InvalidInput ``wrong_network`` or ``expired``;
         Problematic ``too_many_drafts`` or ``not_stored``."""
-        draft.check(context.past.genesis.network_id, context.height)
+        draft.check(context.past.genesis.network_id, context.height, context.time_ms)
         with self.changing:
             if known := self.waiting(context, draft.id):
                 return self.sign(known[0], draft.signatures)
@@ -94,7 +95,7 @@ class Tray:
             for one, outcome in zip(list(found), outcomes, strict=True):
                 # Anybody can send a copy with too few signatures: a refusal ends only a draft that is complete.
                 is_done = outcome is not None and not (outcome.code and one.draft.missing)
-                if is_done or one.draft.transaction.valid_until <= context.height:
+                if is_done or has_expired(one.draft.transaction.valid_until, context.height, context.time_ms):
                     found.remove(one)
                     self.remove(one.draft.id)
         return found

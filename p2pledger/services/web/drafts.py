@@ -73,8 +73,9 @@ class SignerLine:
 
 @dataclass(frozen=True, slots=True)
 class DraftAnswer:
-    """A transaction that awaits signatures. Keys sign ``message`` (Ed25519). ``valid_until`` is a height, and
-    ``max_fee`` is in native money. ``warnings`` says who else can read a regulatory order."""
+    """A transaction that awaits signatures. Keys sign ``message`` (Ed25519). ``valid_until`` is a Unix time in
+    milliseconds if it is at least 2^40, and else a height. ``max_fee`` is in native money.
+    ``warnings`` says who else can read a regulatory order."""
 
     id: bytes
     proposer: bytes
@@ -223,7 +224,7 @@ def _as_the_ledger_asks(context: ReadContext, given: Draft, *, has_payer: bool) 
 
     If it has no fee payer, the first signer that the reader may know pays.
     """
-    body, requested = given.check(context.past.genesis.network_id, context.height).transaction, {}
+    body, requested = given.check(context.past.genesis.network_id, context.height, context.time_ms).transaction, {}
     signers: Signers = context.view("signers", tuple([encode(one.values()) for one in body.operations]))
     if not has_payer:
         if not signers.accounts:

@@ -16,6 +16,7 @@ from p2pledger.client.api.preparing.own_sides import has_entries
 from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repeats import with_derived_salt
 from p2pledger.primitives.notation.values import Names, operation_kind
@@ -62,13 +63,13 @@ class Drafter(Ledger):
         Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties. ``may_read`` limits
         the accounts whose earlier instructions are looked up.
         """
-        plain, window = self._normalise_operations(operations), self.client.genesis.parameters.replay_window
+        plain = self._normalise_operations(operations)
 
         async def make(names: Names) -> Transaction:
             made = await self._build_for_reader(plain, names, may_read)
             # Every call over HTTP is a draft. A stamp would double its fee, and keep a row for weeks.
             stamped = made if are_calls_of_one(made) else await with_stamp(self.client, made)
-            return await self.client.draft(stamped, bytes(32), valid_heights=window)
+            return await self.client.draft(stamped, bytes(32), valid_for_s=DRAFT_VALIDITY_S)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)
 

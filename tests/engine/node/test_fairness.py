@@ -119,7 +119,7 @@ def test_a_flood_of_bytes_makes_the_node_busy_only_for_its_sender():
 
 
 def test_one_senders_unchecked_submissions_leave_room_for_others():
-    tracker = SubmissionTracker(Parameters(), MemoryDisk())
+    tracker = SubmissionTracker(Parameters(), MemoryDisk(), lambda: (0, 1))
     tracker.mempool.capacity_bytes = 4_000
     refusals = [tracker.submit(client, 0, (bytes(872),), 0, sender) for client, sender in enumerate(b"a a a b".split())]
     assert list(map(len, refusals)) == [0, 0, 1, 0]

@@ -22,8 +22,10 @@ def test_the_client_of_a_copy_is_told_the_outcome_of_the_original(reason):
     [batch], [original] = harness.of(StreamBatch), harness.of(ReportFinal)
     columns = core.scan_batch(batch.data, ALONE.network_id, limits_of(ALONE.parameters))
     copy, codes = HeldBatch(batch.data, columns, 0, 0, (ClientSegment(CLIENT, 0, 1),)), bytes([0, reason, 255, 255])
-    assert SubmissionTracker(ALONE.parameters, harness.disk).report_final(copy, codes, harness.node.chain.root) == [
-        original
-    ]
-    [told] = SubmissionTracker(ALONE.parameters, untouched.disk).report_final(copy, codes, untouched.node.chain.root)
+    assert SubmissionTracker(ALONE.parameters, harness.disk, lambda: (0, 1)).report_final(
+        copy, codes, harness.node.chain.root
+    ) == [original]
+    [told] = SubmissionTracker(ALONE.parameters, untouched.disk, lambda: (0, 1)).report_final(
+        copy, codes, untouched.node.chain.root
+    )
     assert replace(told, height=original.height, time_ms=original.time_ms) == replace(original, codes=codes)

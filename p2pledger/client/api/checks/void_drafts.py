@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from p2pledger.client.api.checks.open_actions import fetch_open_actions
+from p2pledger.client.api.reading.transaction_lookup import fetch_block_time_ms
 from p2pledger.client.risks import Risk, confirm_risk
-from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.validity import first_valid_ms, is_deadline
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.names import asset_text
@@ -36,12 +36,10 @@ async def require_present_units(client: Client, operations: Sequence[Operation])
 async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
     """Raise InvalidInput ``risk_not_accepted`` if a draft without a stamp may predate such a reorganisation.
 
-    A draft is valid for the whole replay window, so its last height gives the block after which it was made. One that
-    was built with a shorter validity looks older than it is.
+    A draft is taken to be as old as its ``valid_until`` allows, so one with a short validity looks older than it is.
     """
     reorganised_ms, event = await _fetch_last_reorganisation(client, body.operations)
-    made_height = max(0, body.valid_until - client.genesis.parameters.replay_window)
-    if reorganised_ms and await _fetch_block_time_ms(client, made_height) < reorganised_ms:
+    if reorganised_ms and await _fetch_first_valid_ms(client, body.valid_until) < reorganised_ms:
         [receipt] = (await client.lookup([(body.valid_until, body.id)])).lines
         if receipt is None:  # Otherwise sending it again only reports its outcome.
             confirm_risk(
@@ -51,14 +49,10 @@ async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
             )
 
 
-async def _fetch_block_time_ms(client: Client, height: int) -> int:
-    """Return 0 for a block that the node has pruned."""
-    try:
-        return Block.decode((await client.block(height)).block).header.time_ms
-    except RequestFailed as refusal:
-        if refusal.code != "pruned":
-            raise
-        return 0
+async def _fetch_first_valid_ms(client: Client, valid_until: int) -> int:
+    if is_deadline(valid_until):
+        return first_valid_ms(valid_until)
+    return await fetch_block_time_ms(client, max(0, valid_until - client.genesis.parameters.replay_window))
 
 
 async def _fetch_last_reorganisation(client: Client, operations: Sequence[Operation]) -> tuple[int, str]:

@@ -24,6 +24,7 @@ from typing import Any, Final
 from p2pledger.engine.storage.files import write_output
 from p2pledger.primitives.applications.notation import call_text
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
+from p2pledger.primitives.chain.validity import has_expired, is_deadline, validity_text
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
@@ -103,18 +104,19 @@ class Draft:
             raise InvalidInput(f"signatures are missing: {', '.join(self.missing)}", hint=hint, code="unsigned")
         return self.transaction.signed(self._signatures)
 
-    def check(self, network_id: bytes, height: int = 0) -> Draft:
+    def check(self, network_id: bytes, height: int = 0, time_ms: int = 0) -> Draft:
         """Return the draft if it can still settle. Raises InvalidInput ``wrong_network`` or ``expired``."""
         body = self.transaction
         if body.network_id != network_id:
             why = f"it is for network {body.network_id.hex()}, but this network is {network_id.hex()}"
             raise InvalidInput("the draft belongs to another network", why=why, code="wrong_network")
-        if height >= body.valid_until:
-            why = f"it was valid until height {body.valid_until:,}, and the current height is {height:,}"
+        if has_expired(body.valid_until, height, time_ms):
+            now = f"time is {time_text(time_ms)}" if is_deadline(body.valid_until) else f"height is {height:,}"
+            why = f"it was valid until {validity_text(body.valid_until)}, and the current {now}"
             raise InvalidInput(
                 "the draft has expired",
                 why=why,
-                hint="Make a new draft. A draft that is posted on the ledger can stay valid for hours",
+                hint="Make a new draft. A draft that is posted on the ledger can stay valid for days",
                 code="expired",
             )
         return self
@@ -162,7 +164,7 @@ class Draft:
     def rows(self) -> list[tuple[str, str]]:
         """Return ``text`` as pairs of label and value."""
         body = self.transaction
-        rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
+        rows = [("transaction", self.id.hex()), ("valid until", validity_text(body.valid_until))]
         rows.append(
             ("fee", f"at most {body.max_fee:,}, paid by {escape_invisible(self.names.display_name(body.fee_payer))}")
         )

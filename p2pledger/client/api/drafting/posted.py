@@ -36,6 +36,7 @@ from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -240,8 +241,7 @@ class PostedDrafts:
             raise InvalidInput("this account has signed the draft already", code="usage")
         if not separate:
             await self.require_new(draft, by)
-        window = self.client.genesis.parameters.replay_window
-        transaction = await self.client.draft(operations, by, valid_heights=window)
+        transaction = await self.client.draft(operations, by, valid_for_s=DRAFT_VALIDITY_S)
         requested = {by: Policy.decode((await self.client.party(by)).policy)}
         posted = [_to_post_operation(draft.line)] if isinstance(operations[0], SignDraft) else []
         return Draft(transaction, requested, names=draft.names, posted=posted)

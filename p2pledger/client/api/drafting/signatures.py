@@ -15,6 +15,7 @@ from p2pledger.client.api.drafting.draft_stamps import require_single_route, req
 from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.sending.clocks import read_node_clock
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
@@ -50,7 +51,8 @@ class SignatureCalls(LedgerBase):
         Raises InvalidInput ``wrong_network``, ``expired``, ``unstamped_draft``, or ``no_key`` if it requires none of
         them.
         """
-        draft.check(self.client.genesis.network_id, await self._read_with_retry(self.client.final_height))
+        clock = await self._read_with_retry(lambda: read_node_clock(self.client))
+        draft.check(self.client.genesis.network_id, clock.height, clock.time_ms)
         await self._read_with_retry(lambda: require_usable(self.client, draft, "file"))
         self._resolver.read_key_files()
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}

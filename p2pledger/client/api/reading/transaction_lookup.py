@@ -19,6 +19,7 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.validity import first_valid_ms, has_expired, is_deadline
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
@@ -36,6 +37,8 @@ class _Scan:
 
     wanted: frozenset[bytes] = frozenset()
     final_height: int = 0
+    times_ms: dict[int, int] = field(default_factory=dict)
+    """The times of some blocks, by height."""
     index_height: int = 0
     from_index: dict[bytes, Outcome] = field(default_factory=dict)
     heights_read: set[int] = field(default_factory=set)
@@ -58,7 +61,10 @@ class OutcomeSearch:
         self._scan = _Scan()
 
     async def find(self, identifier: bytes, signed: bytes) -> Outcome:
-        """Return a transaction's outcome, or ``expired`` at height 0 if no block has executed it."""
+        """Return a transaction's outcome, or ``expired`` at height 0 if no block has executed it.
+
+        That has ``open_until`` unless a final block has passed the transaction's deadline.
+        """
         valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
         async with self._lock:
             if identifier not in self._scan.wanted:
@@ -68,18 +74,27 @@ class OutcomeSearch:
                 return await self._continue_scan(scan, identifier, valid_until)
             except (RequestFailed, ConnectionLost):
                 scan.final_height = 0  # The next attempt may reach an index that has what this node has pruned.
+                scan.times_ms.clear()
                 raise
 
     async def _continue_scan(self, scan: _Scan, identifier: bytes, valid_until: int) -> Outcome:
         client = self._client
-        if scan.final_height < valid_until:
+        if not scan.final_height or not await self._is_past(scan, valid_until):
             scan.index_height, scan.from_index = await outcomes_from_index(client, scan.wanted)
             scan.final_height = await client.final_height()
         indexed = scan.from_index.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
         if indexed.ok:
             return indexed
-        floor = max(scan.index_height, valid_until - client.genesis.parameters.replay_window - 1)
-        heights = range(min(valid_until, scan.final_height), floor, -1)
+        if is_deadline(valid_until):
+            last = await self._last_height_until(scan, valid_until)
+            floor = await self._last_height_until(scan, first_valid_ms(valid_until) - 1)
+            if floor > scan.index_height and not await self._time_of(scan, floor):
+                floor -= 1  # It is pruned, and may have had the transaction. Reading it reports that.
+            if indexed.code == Reason.EXPIRED and not await self._is_past(scan, valid_until):
+                indexed = replace(indexed, open_until=valid_until)
+        else:
+            last, floor = valid_until, valid_until - client.genesis.parameters.replay_window - 1
+        heights = range(min(last, scan.final_height), max(scan.index_height, floor), -1)
         found = scan.from_blocks.setdefault(identifier, [])
         for height in filterfalse(scan.heights_read.__contains__, heights):
             if any(outcome.ok for outcome in found):
@@ -89,6 +104,39 @@ class OutcomeSearch:
             scan.heights_read.add(height)
         candidates = [outcome for outcome in found if outcome.ok or outcome.height in heights]
         return min(candidates, key=lambda outcome: (not outcome.ok, outcome.height), default=indexed)
+
+    async def _is_past(self, scan: _Scan, valid_until: int) -> bool:
+        time_ms = await self._time_of(scan, scan.final_height) if is_deadline(valid_until) else 0
+        return has_expired(valid_until, scan.final_height, time_ms)
+
+    async def _last_height_until(self, scan: _Scan, time_ms: int) -> int:
+        """Return the last final block that is not after a time. One that the index covers counts as earlier."""
+        low, high = scan.index_height, scan.final_height
+        while low < high:
+            middle = (low + high + 1) // 2
+            low, high = (middle, high) if await self._time_of(scan, middle) <= time_ms else (low, middle - 1)
+        return low
+
+    async def _time_of(self, scan: _Scan, height: int) -> int:
+        if height not in scan.times_ms:
+            scan.times_ms[height] = await fetch_block_time_ms(self._client, height)
+        return scan.times_ms[height]
+
+
+async def fetch_block_time_ms(client: Queries, height: int) -> int:
+    """Return the time of a final block, or 0 if the node has pruned it."""
+    try:
+        return Block.decode((await client.block(height)).block).header.time_ms
+    except RequestFailed as refusal:
+        if refusal.code != "pruned":
+            raise
+        return 0
+
+
+async def is_past(client: Queries, valid_until: int, height: int) -> bool:
+    """Return whether the final block of this height proves that no later one can execute a transaction."""
+    time_ms = await fetch_block_time_ms(client, height) if is_deadline(valid_until) else 0
+    return has_expired(valid_until, height, time_ms)
 
 
 async def classify_refusal(
@@ -103,14 +151,14 @@ async def classify_refusal(
     search = search or OutcomeSearch(client)
     if outcome.code == Reason.EXPIRED:
         earlier = await search.find(outcome.id, signed)
-        return earlier if earlier.height else outcome
+        return earlier if earlier.height or earlier.open_until else outcome
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
     answer = await client.lookup([(valid_until, outcome.id)])
     if any(line is not None and line.height > outcome.height for line in answer.lines):
         return await search.find(outcome.id, signed)
     if answer.lines != (None,):
         return outcome
-    if answer.height < valid_until:
+    if not await is_past(client, valid_until, answer.height):
         return replace(outcome, open_until=valid_until)
     latest = await search.find(outcome.id, signed)  # The state may have forgotten a later copy already.
     return latest if latest.height > outcome.height else outcome

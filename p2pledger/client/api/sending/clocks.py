@@ -14,6 +14,7 @@ import trio
 
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.queries import decode_reply
+from p2pledger.primitives.chain.validity import deadline_after, is_deadline
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.queries import CLOCK_QUERY, ClockAnswer
 
@@ -53,6 +54,21 @@ class SigningClock:
         node_ms = self._node_ms() or own_ms
         return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
 
+    async def deadline(self, validity_s: float, *, is_cached: bool = True) -> int:
+        """Return the deadline of a transaction that lasts this long, or 0 if the network takes none.
+
+        Only the node's clock counts, since blocks are dated by the validators. A wrong reading can only get the
+        transaction refused. Other validators confirm the reading of an untrusted node.
+        """
+        if is_cached:
+            await self._refresh(self._own_ms())
+        else:
+            await self._read_anew()
+        if self._node is None or not Gate.DEADLINES.applies(self._node.rules_version):
+            return 0
+        deadline_ms = deadline_after(self._node_ms(), validity_s)
+        return deadline_ms if is_deadline(deadline_ms) else 0
+
     async def is_in_force(self, gate: Gate) -> bool:
         """Return whether the node's next block is known to have a gate. An upgrade shows within a minute."""
         if gate.applies(self._client.genesis.rules):
@@ -64,8 +80,18 @@ class SigningClock:
         if self._is_outdated(own_ms):
             async with self._lock:
                 if self._is_outdated(own_ms):
-                    self._node = await read_node_clock(self._client)
-                    self._read_ms, self._read_s = own_ms, trio.current_time()
+                    await self._read(own_ms)
+
+    async def _read_anew(self) -> None:
+        """Read the node's clock, unless a concurrent call's reading arrives first."""
+        before = self._node
+        async with self._lock:
+            if self._node is before or self._node is None:
+                await self._read(self._own_ms())
+
+    async def _read(self, own_ms: int) -> None:
+        self._node = await read_node_clock(self._client)
+        self._read_ms, self._read_s = own_ms, trio.current_time()
 
     def _is_outdated(self, own_ms: int) -> bool:
         do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS

@@ -32,6 +32,7 @@ from p2pledger.engine.rpc.witnesses import ACCEPTED_CODES, RETRYABLE_CODES, Witn
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Settled
 from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.validity import is_deadline
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import TRIAL_REASONS, Reason
@@ -107,7 +108,8 @@ class ConfirmedOutcomes:
                 raise Unconfirmed(what, hint="It may still become final: submit the same bytes again, and no others")
             confirmed[at] = code
             self._awaited.pop(identifier, None)
-            if code == Reason.EXPIRED:  # The search for its outcome must not end below that height.
+            if code == Reason.EXPIRED and not is_deadline(valid_until):
+                # The search for its outcome must not end below that height.
                 client.seen_height = max(client.seen_height, valid_until)
             elif code in TRIAL_REASONS:
                 self._publish_all([Outcome(identifier, 0, 0, code, 0, texts.get(identifier, ""))])

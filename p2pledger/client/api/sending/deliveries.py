@@ -1,11 +1,13 @@
 """Signs a transaction once, and resubmits it until its outcome is known.
 
 The ledger executes a transaction once, however many copies it gets. After a lost session the client therefore submits
-*the same bytes* to another node. It never makes a second transaction, since both could settle. Nodes can lose pending
+*the same bytes* to another node. It makes no second transaction while both could settle. Nodes can lose pending
 transactions, so one without an outcome is also resubmitted after some seconds. The client leaves a node that hangs, is
 not current or has lost its seat (``failover.py``).
 
-The ledger forgets a transaction after its last valid height. The client then looks for it in the blocks.
+The ledger forgets a transaction once it has expired. The client then looks for it in the blocks. A deadline also passes
+while the network is halted, or when its clocks jump. So a call signs again if the blocks prove that its transaction has
+missed its deadline.
 
 With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. The ledger
 enforces the key, and refuses it for any other call (``idempotency.py``).
@@ -29,7 +31,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, classify_refusal
+from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, classify_refusal, is_past
 from p2pledger.client.api.sending.bundling import Unsigned, is_worth_bundling, sign_transactions
 from p2pledger.client.api.sending.business_rules import operations_in
 from p2pledger.client.api.sending.clocks import SigningClock
@@ -53,6 +55,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction
+from p2pledger.primitives.chain.validity import CALL_VALIDITY_S, DRAFT_VALIDITY_S, is_deadline, validity_text
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
@@ -65,7 +68,9 @@ from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 
 _VALIDITY_BLOCKS: Final = 1_000
-"""The number of blocks for which a new transaction is valid, if the network's replay window allows it."""
+"""The number of blocks for which a transaction without a deadline is valid, if the replay window allows it."""
+_MAX_RENEWALS: Final = 3
+"""How often a call signs again after a missed deadline."""
 _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _OUTCOME_TIMEOUT_S: Final = 10.0
@@ -252,23 +257,43 @@ class ReliableSubmitter(Submissions):
         *,
         max_fee: int | None = None,
         salt: bytes = b"",
-        valid_heights: int = _VALIDITY_BLOCKS,
+        valid_for_s: float = CALL_VALIDITY_S,
+        valid_heights: int | None = None,
     ) -> Transaction:
-        """Return an unsigned atomic transaction of these operations, valid for the next ``valid_heights``.
+        """Return an unsigned atomic transaction of these operations, valid for ``valid_for_s``: at most a day.
 
         ``payer`` pays the fee, which is limited to the current one unless ``max_fee`` is given. ``salt`` has 16 bytes,
-        and is random by default.
+        and is random by default. With ``valid_heights`` it expires after so many blocks instead. On a network without
+        deadlines it lasts 1,000 blocks, or ``replay_window`` if ``valid_for_s`` is above its default.
         """
         require_valid_operations(operations)
+        if not 0 < valid_for_s <= DRAFT_VALIDITY_S:
+            raise InvalidInput(f"valid_for_s must be above 0 and at most {DRAFT_VALIDITY_S:,}", code="usage")
         await self._require_business_rules(operations)
         with allow_stale_while_preparing():
             if max_fee is None:
                 height, max_fee = 0, await self.least_fee() * len(operations)
             else:
                 height = await self._best_height()
-        valid_until = max(height, self.seen_height) + min(valid_heights, self._genesis.parameters.replay_window)
+            self.seen_height = max(height, self.seen_height)
+            if valid_heights is None:
+                valid_until = await self.next_valid_until(valid_for_s, is_cached=False)
+            else:
+                valid_until = self.seen_height + min(valid_heights, self._genesis.parameters.replay_window)
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
+
+    async def next_valid_until(self, valid_for_s: float = CALL_VALIDITY_S, *, is_cached: bool = True) -> int:
+        """Return the ``valid_until`` for a transaction that is signed now: a deadline if possible, else a height.
+
+        The chain engines make blocks at a fixed rate, so their heights measure time already. A genesis with a narrow
+        replay window asks nodes to remember few transactions, and so gets heights too.
+        """
+        window = self._genesis.parameters.replay_window
+        if self._genesis.engine == "simplex" and window >= _VALIDITY_BLOCKS:
+            if deadline_ms := await self.signing_clock.deadline(valid_for_s, is_cached=is_cached):
+                return deadline_ms
+        return self.seen_height + (window if valid_for_s > CALL_VALIDITY_S else self._validity_blocks)
 
     async def _require_sendable(self, operations: Callable[[], Iterable[Operation]], timeout_s: float = inf) -> None:
         """Refuse business under retired rules before an outbox keeps it, which would send it after the upgrade."""
@@ -349,9 +374,8 @@ class ReliableSubmitter(Submissions):
                 intent.set_outcome(named.outcome)
         if unfinished := {kept.id: kept.signed for kept in signed.values() if kept.outcome is None}:
             late = self._timeout_error(unfinished, len(intents), timeout_s)
-            late.where = (
-                f"transaction {late.transaction_id.hex()}, valid until height {_decode_body(late.signed).valid_until}"
-            )
+            valid_until = _decode_body(late.signed).valid_until
+            late.where = f"transaction {late.transaction_id.hex()}, valid until {validity_text(valid_until)}"
             raise late
         if any(intent.outcome is None for intent in intents):
             who = "the signer or the node" if has_external else "the node"
@@ -363,15 +387,28 @@ class ReliableSubmitter(Submissions):
 
         ``signed`` receives each intent's transaction, by position, once it is stored.
         """
-        await self._sign(intents, signed)
+        await self._sign(enumerate(intents), signed)
+        sent = {at: kept.signed for at, kept in signed.items()}  # An entry drops its bytes with its outcome.
         found = await self._deliver(list(signed.values()))
+        for _ in range(_MAX_RENEWALS):
+            missed = [at for at, data in sent.items() if has_missed_deadline(data, found[signed[at].id])]
+            if not (again := {at: intents[at] for at in missed if intents[at].operations and intents[at].keypairs}):
+                break
+            self.signing_clock.reset()
+            for at, intent in again.items():
+                intent.outcome, intent.earlier, intent.is_repeat = None, None, False
+                self._sent_once.discard(signed.pop(at).id)
+            await self._sign(again.items(), signed)
+            sent = {at: signed[at].signed for at in again}
+            found |= await self._deliver([signed[at] for at in again])
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
             if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
                 raise idempotency_conflict_error(kept.name, found[kept.id].rule)
 
-    async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
-        """Sign and store each intent, unless it already has a transaction that may settle."""
+    async def _sign(self, numbered: Iterable[tuple[int, TransactionIntent]], signed: dict[int, OutboxEntry]) -> None:
+        """Sign and store each intent, given with its position, unless it already has a transaction that may settle."""
+        intents, valid_until = dict(numbered), 0
         named: dict[str, OutboxEntry] = {}
         found: dict[int, OutboxEntry] = {}
         new: list[OutboxEntry] = []
@@ -379,7 +416,7 @@ class ReliableSubmitter(Submissions):
         fee: int | None = None
         times_ms: tuple[int, int] | None = None
         salts = os.urandom(16 * len(intents))
-        for at, intent in enumerate(intents):
+        for number, (at, intent) in enumerate(intents.items()):
             once = str(intent.once)  # NO_KEY cannot be stored.
             if intent.outcome is not None and not intent.operations:  # The ledger had its first outcome.
                 continue
@@ -406,9 +443,15 @@ class ReliableSubmitter(Submissions):
                     await self.reconnect()
             if once and times_ms is None:
                 times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
-            operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
+            while not valid_until:
+                try:
+                    with allow_stale_while_preparing():
+                        valid_until = await self.next_valid_until()
+                except ConnectionLost:
+                    await self.reconnect()
+            operations = tuple(intent.operations)
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
-            salt = salts[16 * at : 16 * at + 16]
+            salt = salts[16 * number : 16 * number + 16]
             body = Transaction(self._genesis.network_id, valid_until, salt, intent.payer, operations, max_fee)
             if once and times_ms:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
@@ -482,8 +525,9 @@ class ReliableSubmitter(Submissions):
             is_same_call, is_same_payer = kept.is_of_call(intent.digest, intent.request), kept.payer == intent.payer
             if not (is_same_call or is_same_payer) or intent.is_repeat_on_ledger(kept):
                 continue
-            if not is_same_call and kept.outcome and kept.outcome.open_until > self.seen_height:  # It may yet execute.
-                raise idempotency_conflict_error(intent.once)
+            if not is_same_call and kept.outcome and (open_until := kept.outcome.open_until):
+                if not await read_with_retry([self], partial(is_past, self, open_until, self.seen_height)):
+                    raise idempotency_conflict_error(intent.once)  # It may yet execute.
             if not is_same_call and intent.item is None:  # The ledger's refusal raises it.
                 continue
             if await read_with_retry([self], partial(self._is_key_in_use, kept)):
@@ -744,7 +788,8 @@ class ReliableSubmitter(Submissions):
         for identifier, outcome in values.items():
             if outcome.ok:
                 found[identifier] = outcome
-            elif outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
+            elif outcome.code == Reason.BLOCK_FULL or _was_backdated(outcome, transactions[identifier]):
+                # It was not executed, and is submitted again.
                 deferred += 1
                 self._outcomes.pop(identifier, None)
             elif not outcome.height and identifier not in self._sent_once:  # Another node may have passed its trial.
@@ -764,6 +809,21 @@ def idempotency_conflict_error(once: str, why: str = "") -> InvalidInput:
         hint=hint,
         code="name_reused",
     )
+
+
+def has_missed_deadline(signed: bytes, outcome: Outcome) -> bool:
+    """Return whether it is certain that a transaction has not executed before its deadline, and never will."""
+    return (
+        outcome.code == Reason.EXPIRED
+        and not outcome.open_until
+        and bool(signed)
+        and is_deadline(_decode_body(signed).valid_until)
+    )
+
+
+def _was_backdated(outcome: Outcome, signed: bytes) -> bool:
+    """Return whether a block was too early for a deadline that the node had accepted by its clock."""
+    return outcome.code == Reason.TOO_FAR_AHEAD and is_deadline(_decode_body(signed).valid_until)
 
 
 def _decode_body(signed: bytes) -> Transaction:

@@ -37,6 +37,7 @@ from p2pledger.engine.forking import after_fork
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.validity import is_deadline
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
@@ -96,7 +97,9 @@ class OutboxEntry:
     @property
     def may_have_settled(self) -> bool:
         """Whether a repeat of the call shares this transaction's outcome."""
-        return not self.has_left_key_unused and (self.outcome is None or self.outcome.reason is not Reason.EXPIRED)
+        outcome = self.outcome
+        has_expired = outcome is not None and outcome.reason is Reason.EXPIRED and not outcome.open_until
+        return not self.has_left_key_unused and not has_expired
 
     def is_of_call(self, digest: bytes, request: bytes) -> bool:
         """Return whether the transaction was signed for these operations, or for this request."""
@@ -307,7 +310,8 @@ class Outbox:
         """Forget everything after ``height``, because the network was restored to that height.
 
         Transactions with an idempotency key that were signed earlier stay, since they may have settled. To recognise
-        them, ``valid_until`` gives the last valid height of a transaction signed at ``height``.
+        them, ``valid_until`` gives the last valid height of a transaction signed at ``height``. A deadline does not
+        tell, so such a transaction stays unless the ledger knows its key, and would recognise a repeat.
         """
         self._roll_back(height, valid_until)
         await self._write([(_ROLLBACK_ENTRY, height, valid_until)], durable=True)
@@ -317,6 +321,8 @@ class Outbox:
             if kept.outcome is not None:
                 return 0 < kept.outcome.height <= height
             transaction = SignedTransaction.decode(kept.signed, limit_bytes=len(kept.signed)).transaction
+            if is_deadline(transaction.valid_until):
+                return transaction.once is None
             return transaction.valid_until < valid_until
 
         self._by_idempotency_key = {

@@ -229,9 +229,9 @@ class Books:
         self.height = height = header[4]
         self.election.follow(header, self.view())
         earned = 0
-        for key in [key for key in self.replay if key[0] < height]:
-            del self.replay[key]
         self.time_ms = header[6]
+        for key in [key for key in self.replay if key[0] < (self.time_ms if self._is_deadline(key[0]) else height)]:
+            del self.replay[key]
         self._expire_offers()
         receipts = []
         for index, (body, signatures) in enumerate(transactions):
@@ -326,11 +326,16 @@ class Books:
             for name in [name for name, row in table.items() if not row]:
                 del table[name]
 
+    def _is_deadline(self, valid_until: int) -> bool:
+        return valid_until >= 2**40 and Gate.DEADLINES.applies(self.rules_version)
+
     def _validate(self, height: int, body: Any, identifier: bytes, signers: set[bytes], operations: Any) -> None:
-        valid_until = body[2]
-        if valid_until < height:
+        valid_until, now, lead = body[2], height, self.parameters[0]
+        if self._is_deadline(valid_until):
+            now, lead = self.time_ms, 60_000 * (5 if valid_until % 60_000 else 25 * 60)
+        if valid_until < now:
             raise Refused(EXPIRED)
-        if valid_until > height + self.parameters[0]:
+        if valid_until > now + lead:
             raise Refused(TOO_FAR)
         if (valid_until, identifier) in self.replay:
             raise Refused(DUPLICATE)

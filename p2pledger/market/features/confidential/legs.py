@@ -22,6 +22,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.conditions.parties import has_role
 from p2pledger.market.conditions.pools import Income, PoolStatus, keeper_of, pool_of, put_pool, require_no_pool_account
+from p2pledger.market.conditions.validity import validity_in
 from p2pledger.market.features.confidential.rows import (
     NoteRow,
     count,
@@ -80,7 +81,7 @@ def verify_ahead(books: Books, block: BlockContext, batches: Sequence[core.Colum
     legs = [
         (operation.leg, net_units(operation))
         for signed in decoded.values()
-        if signed.transaction.valid_until >= block.height
+        if validity_in(block, signed.transaction.valid_until) is not Reason.EXPIRED
         for operation in signed.transaction.operations
         if isinstance(operation, LegOperation) and _is_cosigned(books, operation.asset, signed)
     ]

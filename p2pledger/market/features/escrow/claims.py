@@ -16,12 +16,14 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Table, replay_key
 from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.conditions.validity import validity_in
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus, claim_if_proved
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.escrow import FulfilEscrow
+from p2pledger.primitives.reasons import Reason
 
 _COUNT_FULFILMENTS: Final = b"".join(struct.pack(">II", code == FulfilEscrow.code, 0) for code in range(256))
 
@@ -69,6 +71,6 @@ def _has_signed(books: Books, account: bytes, signed: SignedTransaction, block: 
     A block may defer a transaction before any check, and an expired or executed one carries no consent.
     """
     valid_until, row = signed.transaction.valid_until, books.account(account)
-    is_valid = block.height <= valid_until <= block.height + block.spec.parameters.replay_window
+    is_valid = validity_in(block, valid_until) is Reason.OK
     is_new = books.read(Table.REPLAY, replay_key(valid_until, signed.id)) is None
     return is_valid and is_new and row is not None and row.policy.satisfied_by(signed.signers)

@@ -4,8 +4,9 @@ A key belongs to the fee payer, who must sign, so nobody can use up another's ke
 keys, since a client may name either as the payer of the same call.
 
 A use is kept in its *period* and in the next. A period lasts a key's *lifetime* and then ``replay_window`` blocks.
-Transactions expire by height, so time alone would let a repeat outlast its key on a quiet network. Unlike retired
-identifiers, keys hold an outcome and expire without retention, so each has a row, and the rows sort by period.
+A transaction can expire by height, so time alone would let a repeat outlast its key on a quiet network. From rules
+version 10 on it can expire by time, so the period also outlasts the lifetime by the longest lead of a deadline. Unlike
+retired identifiers, keys hold an outcome and expire without retention, so each has a row, and the rows sort by period.
 
 From rules version 8 on, a *dated* transaction states when it was signed, and skips the uses whose lifetime had ended by
 then. Their rows stay for all other transactions. No single clock may free a key, and a leader can backdate its block on
@@ -39,6 +40,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, MAX_COMPARED, Once
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.validity import LONG_LEAD_MS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -291,6 +293,8 @@ def _advance_period(period: KeyPeriod | None, block: BlockContext, length_ms: in
         return replace(period, aged_height=block.height) if has_aged else period
     if not has_aged and block.has(Gate.KEYS_EXPIRE):  # The lifetime has grown.
         return replace(period, aged_height=0)
+    if block.has(Gate.DEADLINES) and block.time_ms <= period.start_ms + length_ms + LONG_LEAD_MS:
+        return period
     if block.height > period.aged_height + block.spec.parameters.replay_window:
         return replace(period, number=period.number + 1, start_ms=block.time_ms, aged_height=0)
     return period

@@ -50,6 +50,7 @@ from p2pledger.client.api.preparing.own_sides import correction_if_rejected, fet
 from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.bundling import Unsigned
+from p2pledger.client.api.sending.deliveries import has_missed_deadline
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.parameters import limits_of
@@ -395,7 +396,7 @@ class Rounds:
                 if outcome.ok:
                     request.cause, request.text = "", ""
                     self._executed(request, outcome, *captured.get(number, (None, "", "")))
-                elif is_held and outcome.code == Reason.EXPIRED:
+                elif is_held and outcome.code == Reason.EXPIRED and not outcome.open_until:
                     self._tenant.refuse(request, Refusal(Cause[request.cause], request.text))
                 elif is_held and (outcome.open_until or not outcome.height):
                     continue
@@ -403,7 +404,11 @@ class Rounds:
                     unpaid = outcome
                 elif outcome.open_until or (outcome.code == Reason.TOO_FAR_AHEAD and not outcome.height):
                     self._tenant.hold(request, refusal_by_ledger(outcome))
-                elif outcome.rule == _NO_REST or self._was_premature(request, outcome, executed_height):
+                elif (
+                    outcome.rule == _NO_REST
+                    or has_missed_deadline(request.signed, outcome)
+                    or self._was_premature(request, outcome, executed_height)
+                ):
                     request.is_reduced_to_fills |= outcome.rule == _NO_REST
                     request.state = State.URGENT if request.kind < 0 else State.QUEUED
                     request.signed, request.record = b"", b""

@@ -165,7 +165,7 @@ def test_the_ledger_knows_a_direct_call_for_as_long_as_a_draft_of_its_lifetime_c
     pass_busy_days(world, 4)
     assert titles(world, world.signed(waiting, "alice")) == ["key_reused"]
     world.do(draft(world), "alice")
-    pass_busy_days(world, 10)
+    pass_busy_days(world, 13)  # Three periods of a lifetime and a deadline's lead have passed.
     assert not [*world.books.rows(UsedKey)]
 
 

@@ -7,8 +7,11 @@ import { canSign, signatureFor, signer } from "../keys.js";
 import { account, keyHolder, link, short, text } from "../links.js";
 import { acting, block, empty, heading, keyChooser, mark, pages, record, save, section, table } from "../parts.js";
 import { lookUp } from "../signing/description.js";
-import { number, said, t } from "../words.js";
+import { number, said, t, time } from "../words.js";
 import { operationBlocks } from "./transaction.js";
+
+/** A smaller `valid_until` is a height. */
+const MIN_DEADLINE_MS = 2 ** 40;
 
 export default async function ({ page, id }) {
   return page === "drafts" || !id ? all() : one(id);
@@ -96,7 +99,9 @@ async function one(id) {
         block(t("draft.terms"), record([
           [t("draft.proposer"), account(draft, "proposer")],
           [t("draft.fee"), [number(draft.max_fee), " · ", account(draft, "fee_payer")]],
-          [t("draft.valid_until"), number(draft.valid_until)],
+          draft.valid_until >= MIN_DEADLINE_MS
+            ? [t("draft.deadline"), time(new Date(draft.valid_until).toISOString())]
+            : [t("draft.valid_until"), number(draft.valid_until)],
           [t("identifier"), h("code", {}, draft.id)],
         ])),
         !draft.is_complete && block(t("draft.elsewhere"), h("div", { class: "fields" },
