@@ -65,7 +65,8 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.load.generator import percentile
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.pace import default_parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import P2PLedgerError
 
 REPOSITORY: Final = Path(__file__).resolve().parent.parent
@@ -77,8 +78,6 @@ NAMED_ROWS: Final = ("hold", "market", "retries", "continents", "faulty", "many"
 THROUGHPUT: Final = "most trades/s under overload"
 HELD: Final = "held (1) or not (0)"
 PRETRADE: Final = "p99 of pre-trade checks (ms)"
-FOUNDED: Final = {name: getattr(Parameters(), name) for name in ("block_interval_ms", "batch_delay_ms")}
-"""The pace of a founded network. A local cluster has a shorter block interval."""
 CONTINENTS: Final = ("frankfurt", "virginia", "singapore")
 _WARMUP_S: Final = 2.0
 TRADE_BYTES: Final = 457
@@ -97,6 +96,16 @@ Runner = Callable[[Mapping[str, Any]], dict[str, Any]]
 Figures = dict[str, float]
 Measurement = tuple[str, str, Callable[[], Figures]]
 """A row, the title of one of its runs, and the function that makes the run."""
+
+
+def founded_pace(rules: int) -> dict[str, int]:
+    """Return the block interval and the batch delay of a network that is founded with these rules."""
+    parameters = default_parameters("simplex", rules)
+    return {"block_interval_ms": parameters.block_interval_ms, "batch_delay_ms": parameters.batch_delay_ms}
+
+
+FOUNDED: Final = founded_pace(NEWEST_RULES)
+"""In a plan, it gives each side the pace of its own founded networks."""
 
 
 class Silent:
@@ -168,7 +177,8 @@ class Side:
     parameters: Mapping[str, int]
 
     def run(self, plan: Mapping[str, Any], kind: str = "settling", **options: Any) -> dict[str, Any]:
-        plan = {**plan, "parameters": {**self.parameters, **plan["parameters"]}}
+        given = founded_pace(self.rules) if plan["parameters"] == FOUNDED else plan["parameters"]
+        plan = {**plan, "parameters": {**self.parameters, **given}}
         worker = str(REPOSITORY / "benchmarks" / "side_worker.py")
         run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind, **options)
         echo(f"        {describe_run(run)}")

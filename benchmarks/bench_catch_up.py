@@ -3,8 +3,8 @@
     python benchmarks/bench_catch_up.py
     python benchmarks/bench_catch_up.py --real
 
-The three are near each other, and the block interval is 20 ms. The fourth has caught up once it lacks no block that was
-final at the first validator a second earlier.
+The three are near each other, and the block interval is 20 ms or ``--interval``. The fourth has caught up once it lacks
+no block that was final at the first validator a second earlier.
 
 By default the network is that of ``bench sim predict`` with free processors and syncs of 1 ms, so only the links and
 the protocol count, and the figures repeat. ``--charge-cpu`` gives each validator one core of this machine's speed.
@@ -42,7 +42,6 @@ from p2pledger.lab.load.trades import generated_trades, generated_world
 from p2pledger.lab.sim.timed import Costs, TimedNetwork
 from p2pledger.primitives.errors import P2PLedgerError
 
-_PARAMETERS: Final = {"block_interval_ms": 20}
 _POLLS_PER_S: Final = 10
 _SPAN_S: Final = 3.0
 """The simulated load is offered in spans of this length."""
@@ -54,6 +53,11 @@ class Plan:
     round_trip_ms: float = 200.0
     rate: float = 50.0
     limit_s: float = 120.0
+    interval_ms: int = 20
+
+    @property
+    def parameters(self) -> dict[str, int]:
+        return {"block_interval_ms": self.interval_ms}
 
 
 def simulate(
@@ -62,7 +66,7 @@ def simulate(
     """Return the missed blocks, and the seconds that the validator took to catch up; infinite if it did not."""
     *near, far = names_of(4)
     links = (f'[[links]]\nbetween = ["{name}", "{far}"]\nlatency_ms = {plan.round_trip_ms / 2}\n' for name in near)
-    setup = Setup(4, Topology.parse("[network]\nlatency_ms = 0.5\n" + "".join(links)), _PARAMETERS)
+    setup = Setup(4, Topology.parse("[network]\nlatency_ms = 0.5\n" + "".join(links)), plan.parameters)
     meter_ns = time.thread_time_ns if charges_cpu else lambda: 0
     trial = Trial(setup, Costs(sync_waits_us=(1_000,)), Silent(), meter_ns=meter_ns)
     network = trial.network
@@ -94,7 +98,7 @@ async def run_processes(plan: Plan, directory: Path) -> tuple[int, float]:
     world = generated_world(BANK, BROKERS[:8])
     heights, took_s = deque[int](maxlen=_POLLS_PER_S + 1), inf
     async with Cluster(
-        4, directory=directory, overrides=_PARAMETERS, opening=False, index=False, ready_within_s=600
+        4, directory=directory, overrides=plan.parameters, opening=False, index=False, ready_within_s=600
     ) as cluster:
         *near, far = cluster.nodes
         await open_world(cluster, world, timeout_s=600)
@@ -137,11 +141,12 @@ def main() -> int:
     add("--round-trip", type=float, default=usual.round_trip_ms, help="milliseconds")
     add("--rate", type=float, default=usual.rate, help="trades a second")
     add("--limit", type=float, default=usual.limit_s, help="seconds")
+    add("--interval", type=int, default=usual.interval_ms, help="block_interval_ms; a new network has 1")
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--charge-cpu", action="store_true")
     modes.add_argument("--real", action="store_true")
     options = parser.parse_args()
-    numbers = options.away, options.round_trip, options.rate, options.limit
+    numbers = options.away, options.round_trip, options.rate, options.limit, options.interval
     if not all(0 < number < inf for number in numbers):
         parser.error("the numbers must be positive")
     try:

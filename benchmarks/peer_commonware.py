@@ -46,13 +46,12 @@ from typing import Any, Final
 import peer_cometbft
 from against_release import (
     CONTINENTS,
-    FOUNDED,
     REPOSITORY,
     TRADE_BYTES,
     Side,
     core_of,
     describe_run,
-    python_in,
+    founded_pace,
     side_of,
     source_of,
 )
@@ -195,18 +194,11 @@ def run_cometbft(programs: Path, network: Network, plan: Plan) -> Run:
     return run | {"settings": settings}
 
 
-def run_ours(side: Side, founded: Mapping[str, int], network: Network, plan: Plan) -> Run:
+def run_ours(side: Side, network: Network, plan: Plan) -> Run:
+    founded = founded_pace(side.rules)
     plan = replace(plan, parameters={**side.parameters, **(founded if network.delays_ms else {})})
     pace = {name: getattr(plan.cluster_parameters(), name) for name in founded}
     return side.run(asdict(plan), delays_ms=network.delays_ms) | {"settings": pace}
-
-
-def founded_pace(source: Path) -> dict[str, int]:
-    """Ask a source tree for the block interval and the batch delay that a founded network has by default."""
-    program = "import sys; from p2pledger.primitives.chain.parameters import Parameters\n"
-    program += "print(*(getattr(Parameters(), name) for name in sys.argv[1:]))"
-    values = subprocess.check_output(python_in(source, "-c", program, *FOUNDED), text=True).split()
-    return dict(zip(FOUNDED, map(int, values), strict=True))
 
 
 def build_systems(options: argparse.Namespace) -> tuple[dict[str, System], dict[str, str]]:
@@ -224,7 +216,7 @@ def build_systems(options: argparse.Namespace) -> tuple[dict[str, System], dict[
             source = REPOSITORY if name == OURS else source_of(options.release)
             core_of(source)
             software[name] = commit_of() if name == OURS else options.release
-            systems[name] = partial(run_ours, side_of(source), founded_pace(source))
+            systems[name] = partial(run_ours, side_of(source))
     return systems, software
 
 

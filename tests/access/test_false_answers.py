@@ -404,13 +404,13 @@ def test_true_refusals_without_a_receipt_are_reported(network, wire):
     with sync.connect(network.office) as ledger:
         client = ledger.client
         body = client.draft([Transfer(payer, network.bob.account, asset_id(CASH), 1)], payer)
-        early = replace(body, valid_until=2**40)
+        early = replace(body, valid_until=2**39)
         signed = [each.sign([key]) for each in (replace(body, valid_until=1), early)]
         signed += [replace(body, salt=bytes(16)).sign([network.thief.key]), body.sign([key])[:-1] + b"?"]
         outcomes = client.submit_and_wait(signed)
     assert [(each.reason, each.open_until) for each in outcomes] == [
         (Reason.EXPIRED, 0),
-        (Reason.TOO_FAR_AHEAD, 2**40),
+        (Reason.TOO_FAR_AHEAD, 2**39),
         (Reason.UNAUTHORISED, body.valid_until),
         (Reason.BAD_SIGNATURE, 0),
     ]

@@ -103,7 +103,7 @@ def test_trades_that_are_signed_ahead_outlast_a_long_run():
         Plan(seconds=600, parameters=fast).cluster_parameters(),
         Settings(seconds=600, overrides=fast).parameters(),
     ):
-        assert parameters.replay_window * 9 // 10 > 600 * 500
+        assert parameters.replay_window * 9 // 10 > 600 * 200 + 2_000
     assert Plan(parameters={"block_interval_ms": 20}).cluster_parameters().replay_window == 10_000
     assert Plan(seconds=600, parameters={"replay_window": 500}).cluster_parameters().replay_window == 500
 

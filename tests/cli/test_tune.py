@@ -129,7 +129,7 @@ def test_it_starts_from_the_values_in_force_and_its_proposal_applies_the_gain(tu
     finally:
         p2pledger("cluster", "down", "-d", "ours")
     stopped = from_network("ours", 500, 150)
-    assert (stopped.start["block_interval_ms"], "later votes are not known" in stopped.origin) == (5, True)
+    assert (stopped.start["block_interval_ms"], "later votes are not known" in stopped.origin) == (1, True)
 
 
 def test_a_founding_file_gives_the_parameters_and_the_names_for_the_links(tune, p2pledger):
@@ -144,7 +144,7 @@ def test_a_founding_file_gives_the_parameters_and_the_names_for_the_links(tune, 
     links += '[[links]]\nbetween = ["Alpha", "CCDC"]\nlatency_ms = 33\n'
     settings = from_network("founding.toml", 500, 150, network=links)
     assert (settings.validators, settings.proposer, settings.directory) == (3, "Alpha", "")
-    assert (settings.start["view_timeout_ms"], settings.start["block_interval_ms"]) == (3_000, 20)
+    assert (settings.start["view_timeout_ms"], settings.start["block_interval_ms"]) == (3_000, 1)
     assert "voted_powers" not in settings.start
     topology = Topology.parse(settings.network)
     assert (topology.region_of("VENUE-A"), topology.link_shape("CSDC", "CCDC").latency_us) == ("tokyo", 33_000)

@@ -164,6 +164,11 @@ async def test_a_resubmission_leaves_a_node_that_is_too_far_behind_to_take_it():
     async with Cluster(4, seed=11, processes=False, index=False, overrides={"replay_window": 1_020}) as cluster:
         ledger = await cluster.ledger("broker-5")
         client, codes, submit = ledger.client, [], ledger.client.submit
+
+        async def no_deadline(*_, **__):  # Only a height can be too far ahead of a node that lags.
+            return 0
+
+        client.signing_clock.deadline = no_deadline
         before = (await ledger.holdings("broker-6"))[CASH]
         cluster.cut([cluster.nodes[0]])
         for _ in range(40):

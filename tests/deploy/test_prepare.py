@@ -29,7 +29,7 @@ def test_the_chart_has_the_defaults_of_a_draft():
 @pytest.mark.parametrize(
     ("rules", "defaults", "expected"),
     [
-        (NEWEST_RULES, DEFAULTS["parameters"], DEFAULTS["parameters"]),
+        (NEWEST_RULES, DEFAULTS["parameters"], DEFAULTS["parameters"] | {"block_interval_ms": 1}),
         (7, DEFAULTS["parameters"], {"accredited_issuers": 1, "voted_powers": 1, "retention_days": 30}),
         (6, {}, {}),
     ],

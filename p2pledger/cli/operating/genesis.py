@@ -210,7 +210,7 @@ def _access(founding: FoundingFile) -> list[AccessSetting]:
 def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     from dataclasses import asdict
 
-    from p2pledger.primitives.chain.parameters import Parameters
+    from p2pledger.primitives.chain.pace import default_parameters
 
     genesis, parameters = founding.genesis, asdict(founding.parameters)
     quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight
@@ -249,7 +249,8 @@ def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
             ("region", lambda card: card.region),
         )
     )
-    changed = [f"{name}={value}" for name, value in parameters.items() if value != getattr(Parameters(), name)]
+    usual = default_parameters(genesis.engine, genesis.rules)
+    changed = [f"{name}={value}" for name, value in parameters.items() if value != getattr(usual, name)]
     print(f"\nnetwork     {genesis.name}: {genesis.profile}, {genesis.engine}, rules version {genesis.rules}")
     print(f"quorum      {quorum} of {weight}, among {counted(len(genesis.validators), 'validator')}")
     if genesis.engine in ("pow", "pos"):

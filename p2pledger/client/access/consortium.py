@@ -146,7 +146,7 @@ class Consortium:
         member_keys = {plan: keypair("member", plan) for plan in plans}
         if parameters is None:
             measured = {"difficulty": measure_difficulty()} if engine == "pow" and seed is None else {}
-            parameters = development_parameters(profile, engine, len(names), **measured)
+            parameters = development_parameters(profile, engine, len(names), rules=rules, **measured)
         if time_ms is None:
             time_ms = _SEEDED_TIME_MS if seed is not None else time.time_ns() // 1_000_000
         genesis = Genesis(

@@ -24,16 +24,16 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine import system
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
+from p2pledger.primitives.chain.pace import NEW_NETWORK_INTERVAL_MS, SUSTAINED_INTERVAL_MS, max_blocks_within
 from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
 from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, genesis_account_id
 
 STAKED_ENGINES: Final = ("pos", "dpos")
 """The engines in which stake decides who produces blocks."""
-_BLOCK_INTERVAL_MS: Final = 5
-"""The minimum time between Simplex blocks. A view usually takes longer, so the load determines the block rate."""
 _BLOCK_MS: Final = 500
 _POS_SLOT_MS: Final = 100
 _BATCH_DELAY_MS: Final = 200
@@ -83,12 +83,13 @@ def measure_difficulty(block_ms: int = _BLOCK_MS) -> int:
 
 
 def development_parameters(
-    profile: str, engine: str, validators: int, *, difficulty: int = _INITIAL_DIFFICULTY
+    profile: str, engine: str, validators: int, *, difficulty: int = _INITIAL_DIFFICULTY, rules: int = NEWEST_RULES
 ) -> Parameters:
     """Return an engine's development parameters. ``difficulty`` is the initial hashes per proof-of-work block."""
     parameters = Parameters()
     if engine == "simplex":
-        parameters = replace(parameters, block_interval_ms=_BLOCK_INTERVAL_MS)
+        interval_ms = NEW_NETWORK_INTERVAL_MS if Gate.DEADLINES.applies(rules) else SUSTAINED_INTERVAL_MS
+        parameters = replace(parameters, block_interval_ms=interval_ms)
     else:
         parameters = replace(
             parameters,
@@ -142,9 +143,12 @@ def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, 
 
 def widen_replay_window(engine: str, parameters: Parameters, seconds: float) -> Parameters:
     """Widen the replay window if needed, so that trades signed before a run of ``seconds`` do not expire during it."""
-    min_block_ms = parameters.block_interval_ms if engine == "simplex" else block_ms(engine, parameters) / 2
-    # Trades are signed for nine tenths of the window.
-    heights = ceil((seconds + _SETTLEMENT_MARGIN_S) * 1000 / min_block_ms / 0.9)
+    duration_ms = (seconds + _SETTLEMENT_MARGIN_S) * 1000
+    if engine == "simplex":
+        blocks: float = max_blocks_within(duration_ms, parameters.block_interval_ms)
+    else:
+        blocks = 2 * duration_ms / block_ms(engine, parameters)
+    heights = ceil(blocks / 0.9)  # Trades are signed for nine tenths of the window.
     return replace(parameters, replay_window=max(parameters.replay_window, heights))
 
 

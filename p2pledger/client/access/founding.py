@@ -33,6 +33,7 @@ from p2pledger.primitives.chain.genesis import (
     Stake,
     founding_defaults,
 )
+from p2pledger.primitives.chain.pace import default_parameters
 from p2pledger.primitives.chain.parameters import Parameters, reject_vote_only_parameters, unused_parameter_warnings
 from p2pledger.primitives.chain.retired_rules import refuse_founding
 from p2pledger.primitives.chain.validators import Validator
@@ -118,13 +119,16 @@ class FoundingFile:
             raise BadConfiguration(error.what, hint=error.hint) from None
         TomlTable(parameters, label="[parameters]", error=BadConfiguration).check_keys(asdict(Parameters()))
         profile, engine = resolve_profile_and_engine(head.get("profile", ""), head.get("engine", ""))
-        usual = Parameters(least_fee=1, block_reward=1_000) if profile == "public" else Parameters()
+        rules = head.get("rules", NEWEST_RULES)
+        usual = default_parameters(engine, rules)
+        if profile == "public":
+            usual = replace(usual, least_fee=1, block_reward=1_000)
         founding = cls(
             head["name"],
             head["time_ms"],
             profile,
             engine,
-            head.get("rules", NEWEST_RULES),
+            rules,
             head.get("money", _INITIAL_BALANCE if profile == "public" or engine in STAKED_ENGINES else 0),
             head.get("stake", _INITIAL_STAKE if engine in STAKED_ENGINES else 0),
             replace(usual, **parameters),

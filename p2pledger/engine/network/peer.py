@@ -461,6 +461,7 @@ class Peer:
             case QueryGateSet(give_way, thread_cpu_s):
                 self.node.give_way, self.node.thread_cpu_s = give_way, thread_cpu_s
             case SpareCoresSet(count):
+                self.node.set_spare_cores(count)
                 if self._routes is not None:
                     self._routes.set_spare_cores(count)
             case TimeSkipped(start_ms, end_ms):

@@ -130,6 +130,10 @@ class ConsensusFamily(Protocol):
         """When to send a batch so that it reaches the next block; None means as soon as there is one."""
         ...
 
+    def set_spare_cores(self, count: int) -> None:
+        """Note how many cores the node has to itself, on which it may spend processor time to save latency."""
+        return
+
     @property
     def batch_slot(self) -> int:
         """A number that changes when the node may send another batch, even if its last one is not ordered yet."""

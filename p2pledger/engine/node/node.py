@@ -392,6 +392,9 @@ class Node:
         """Return whether any of these submissions may have priority (``priority.py``)."""
         return self._intake.fast_lane.may_admit_any(submissions)
 
+    def set_spare_cores(self, count: int) -> None:
+        self._family.set_spare_cores(count)
+
     def set_inline_budget(self, budget_us: int, *, works_once_per_view: bool) -> None:
         self.inline_us = budget_us
         self.out.inline_left_us = min(self.out.inline_left_us, budget_us)

@@ -5,9 +5,10 @@ So the tip is the newest notarised block, and an executed block is rarely abando
 
 Consequences:
 
-* **Pace.** A leader builds when the interval since the last block has passed. Batches leave just before, so that they
-  are checked by then, and carry all transactions that arrived meanwhile. Under steady load a block that would only
-  carry its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
+* **Pace.** A leader builds when its interval since the last block has passed (``pace.py``). Batches leave just before,
+  so that they are checked by then, and carry all transactions that arrived meanwhile. Under steady load a block that
+  would only carry its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a
+  whole view.
   Among distant validators batches leave sooner, and several in each view.
 * **Verdicts** are for the present view: a later verdict can no longer lead to a vote.
 * **A certified block binds everybody.** Voters hold its batches, so they are kept and fetched whatever their maker's
@@ -35,6 +36,7 @@ from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Effect, Halt, Stage
 from p2pledger.engine.node.engines import make_simplex
 from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
+from p2pledger.engine.node.pace import Pace
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -67,7 +69,7 @@ class SimplexFamily(ConsensusFamily):
     def __init__(self, home: FamilyHost, recovery: Recovery, *, quorum: int | None, faults: Faults) -> None:
         self._host = home
         self._chain = home.chain
-        self._interval_ms = home.genesis.parameters.block_interval_ms
+        self._pace = Pace(home.genesis.parameters.block_interval_ms)
         self._empty_pause_ms = 0
         self.tip = home.chain.root
         self._tip_changed_ms = 0
@@ -159,6 +161,13 @@ class SimplexFamily(ConsensusFamily):
 
     # --- pace -----------------------------------------------------------------------------------------------------
 
+    def set_spare_cores(self, count: int) -> None:
+        self._pace.has_own_core = count > 0
+
+    @property
+    def _interval_ms(self) -> int:
+        return self._pace.interval_ms(self._host.out.now_ms)
+
     @property
     def batch_due_ms(self) -> int:
         """Return when to send a batch: just before the block interval ends, since no leader builds earlier."""
@@ -166,8 +175,9 @@ class SimplexFamily(ConsensusFamily):
         begun_ms = min(self.tip.block.header.time_ms - offset_ms, self._tip_changed_ms)
         if (proposed := self.engine.proposed_block) is not None and (entry := self._chain.get(proposed.id)) is not None:
             begun_ms = max(begun_ms, min(proposed.header.time_ms - offset_ms, entry.seen_ms))
-        transit_ms = min(_BATCH_TRANSIT_MS, self._interval_ms // 2) + self.engine.round_trip_ms // 2
-        return begun_ms + self._interval_ms - transit_ms
+        interval_ms = self._interval_ms
+        transit_ms = min(_BATCH_TRANSIT_MS, interval_ms // 2) + self.engine.round_trip_ms // 2
+        return begun_ms + interval_ms - transit_ms
 
     @property
     def batch_gap_ms(self) -> int:
@@ -183,7 +193,7 @@ class SimplexFamily(ConsensusFamily):
 
     def can_batch_wait(self, last_slot: int) -> bool:
         # After a long block interval, the leader would take later batches too.
-        return self._interval_ms <= _STEADY_LOAD_GAP_MS and self.engine.can_batch_wait(last_slot)
+        return self._pace.floor_ms <= _STEADY_LOAD_GAP_MS and self.engine.can_batch_wait(last_slot)
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
         """Return the longest time for which a transaction waits for others to share its batch.
@@ -216,10 +226,10 @@ class SimplexFamily(ConsensusFamily):
         return min(parent_ms - self._host.clock.offset_ms, asked_ms) + pause_ms
 
     def adopt_parameters(self, parameters: Parameters) -> None:
-        self._interval_ms = parameters.block_interval_ms
+        self._pace.floor_ms = parameters.block_interval_ms
         self._empty_pause_ms = min(_STEADY_LOAD_GAP_MS, parameters.view_timeout_ms // 8)
         self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
-        self.engine.leaders.pace_ms = max(self._interval_ms, _STEADY_LOAD_GAP_MS)
+        self.engine.leaders.pace_ms = max(parameters.block_interval_ms, _STEADY_LOAD_GAP_MS)
         self.engine.leaders.timeout_ms = parameters.view_timeout_ms
 
     @property
@@ -270,6 +280,7 @@ class SimplexFamily(ConsensusFamily):
     def on_accepted(self, entry: Entry) -> None:
         if entry.block.header.view > self.tip.block.header.view and not self._is_past_epoch_end(entry.block.height):
             self.tip, self._tip_changed_ms = entry, self._host.out.now_ms
+            self._pace.count_block(self._tip_changed_ms)
             if entry.digests:
                 self._non_empty_block_times_ms = self._non_empty_block_times_ms[1], entry.block.header.time_ms
         if entry.outcome is not None:  # It may have been executed for an early proposal.

@@ -76,6 +76,7 @@ from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import TradeSource
 from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.pace import min_duration_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.garbage import pause_collector
@@ -192,10 +193,11 @@ async def measure_load(
 
 def _validity_s(plan: Plan, genesis: Genesis) -> float:
     """Return the seconds for which a signed transaction stays valid at the fastest block rate."""
-    interval_ms = block_ms(genesis.engine, genesis.parameters)
-    if genesis.engine == "simplex":
-        interval_ms = plan.parameters.get("block_interval_ms", genesis.parameters.block_interval_ms)
-    return valid_heights(genesis.parameters.replay_window) * interval_ms / 1000
+    blocks = valid_heights(genesis.parameters.replay_window)
+    if genesis.engine != "simplex":
+        return blocks * block_ms(genesis.engine, genesis.parameters) / 1000
+    interval_ms = plan.parameters.get("block_interval_ms", genesis.parameters.block_interval_ms)
+    return min_duration_ms(blocks, interval_ms) / 1000
 
 
 def _between_test_accounts(source: TradeSource) -> Script:

@@ -250,9 +250,7 @@ class Plan:
         defaults = development_parameters("consortium", self.engine, self.validators)
         seconds = self.seconds
         if self.workload == MARKET:
-            # The pace of a real network, which is slower than a development cluster's.
-            interval_ms = Parameters().block_interval_ms
-            defaults = replace(defaults, block_interval_ms=interval_ms, retention_days=_RETENTION_DAYS)
+            defaults = replace(defaults, retention_days=_RETENTION_DAYS)
             seconds += self.limit_s + _AGREE_WITHIN_S  # Cycles close until the last backlog has gone.
         parameters = with_overrides(self.engine, defaults, in_genesis)
         return (

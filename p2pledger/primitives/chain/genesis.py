@@ -33,6 +33,7 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
+from p2pledger.primitives.chain.pace import default_parameters
 from p2pledger.primitives.chain.parameters import OPTIONAL_GROUPS, Parameters
 from p2pledger.primitives.chain.restarts import MAX_RESTARTS, Restart
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -210,7 +211,7 @@ class Genesis:
         parameters, overrides = self.parameters, self.overrides or {}
         defaults = founding_defaults(self.profile, self.engine, self.rules, self.application)
         if parameters is _NOT_GIVEN:
-            parameters = Parameters(**defaults)
+            parameters = replace(default_parameters(self.engine, self.rules), **defaults)
         elif not self.exact_parameters and self.rules >= _FIRST_RULES_WITH_DEFAULTS:
             lost = [
                 name for name in defaults if defaults[name] and not (getattr(parameters, name) or name in overrides)

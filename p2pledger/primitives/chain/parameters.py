@@ -132,7 +132,7 @@ class Parameters:
     shares its core may wait for the next view instead.
     """
     block_interval_ms: int = 20
-    """The minimum time between a block and its parent. Development clusters of Simplex use 5."""
+    """The minimum time between a block and its parent. New networks have 1, and leave the pace to the leaders."""
     drop_after_heights: int = 2_000
     """The number of blocks after which an unordered batch may be dropped, if it is also older than drop_after_ms."""
     drop_after_ms: int = 120_000

@@ -50,7 +50,7 @@ def test_under_dpos_members_delegate_in_turn() -> None:
 def test_the_default_network_has_the_default_parameters_and_a_quick_pace() -> None:
     genesis = Consortium.make(4, seed=7).genesis
     assert (genesis.profile, genesis.engine) == ("consortium", "simplex")
-    assert genesis.parameters == Parameters(block_interval_ms=5)
+    assert genesis.parameters == Parameters(block_interval_ms=1)
     assert genesis.money == genesis.stakes == ()
 
 

@@ -29,7 +29,7 @@ def test_receipt_messages_name_the_operation() -> None:
     assert failed.reason is Reason.INSUFFICIENT_FREE
     assert not failed.succeeded
     whole = Receipt(ID, int(Reason.EXPIRED), WHOLE_TRANSACTION)
-    assert whole.sentence == "The transaction's last valid height has passed."
+    assert whole.sentence == "The transaction's last valid time or height has passed."
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def test_a_rate_is_sustained_only_if_ledger_and_index_keep_up(changes: dict, sus
 
 def test_the_market_has_retention_an_index_and_the_default_pace() -> None:
     parameters = Plan("market").cluster_parameters()
-    assert (parameters.retention_days, parameters.block_interval_ms) == (2, 20)
+    assert (parameters.retention_days, parameters.block_interval_ms) == (2, 1)
     assert (Plan("market").has_index, Plan("market").investors, Plan().has_index) == (True, 100_000, False)
 
 

@@ -12,7 +12,6 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger.lab.bench.histogram import Histogram
-from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import P2PLedgerError
 
 BENCHMARKS = Path(__file__).parents[3] / "benchmarks"
@@ -136,9 +135,8 @@ def test_our_validators_settle_through_the_links(script):
     script.build_relay()
     arguments = "--rounds 1 --networks country --arrivals 20 --systems p2pledger --seconds 1 --warmup 0"
     [turn] = turns_of(script, arguments)
-    side, founded = script.side_of(script.REPOSITORY), script.founded_pace(script.REPOSITORY)
-    run = script.run_ours(side, founded, turn.network, turn.plan)
+    run = script.run_ours(script.side_of(script.REPOSITORY), turn.network, turn.plan)
     assert run["committed"] == 20
     assert script.histogram_of(run).percentile_us(0.01) >= 2 * 15_000  # No quorum answers in less than a round trip.
     assert sum(run["links"]["bytes"]) > 3 * 20 * run["transaction_bytes"]
-    assert run["settings"]["block_interval_ms"] == Parameters().block_interval_ms
+    assert run["settings"]["block_interval_ms"] == 1

@@ -391,7 +391,7 @@ class ReliableSubmitter(Submissions):
         sent = {at: kept.signed for at, kept in signed.items()}  # An entry drops its bytes with its outcome.
         found = await self._deliver(list(signed.values()))
         for _ in range(_MAX_RENEWALS):
-            missed = [at for at, data in sent.items() if has_missed_deadline(data, found[signed[at].id])]
+            missed = [at for at, data in sent.items() if _has_missed_deadline(data, found[signed[at].id])]
             if not (again := {at: intents[at] for at in missed if intents[at].operations and intents[at].keypairs}):
                 break
             self.signing_clock.reset()
@@ -811,7 +811,7 @@ def idempotency_conflict_error(once: str, why: str = "") -> InvalidInput:
     )
 
 
-def has_missed_deadline(signed: bytes, outcome: Outcome) -> bool:
+def _has_missed_deadline(signed: bytes, outcome: Outcome) -> bool:
     """Return whether it is certain that a transaction has not executed before its deadline, and never will."""
     return (
         outcome.code == Reason.EXPIRED

@@ -25,6 +25,7 @@ from p2pledger.engine.rpc.health import (
 from p2pledger.engine.server.observability.heartbeat import Heartbeat, SilentPeers
 from p2pledger.engine.server.observability.monitoring import Status
 from p2pledger.engine.server.observability.readiness import QUORUM_ENGINES, has_enough_peers
+from p2pledger.primitives.chain.pace import SUSTAINED_INTERVAL_MS
 from p2pledger.primitives.chain.retired_rules import upgrade_notice
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 
@@ -36,6 +37,8 @@ _STALLED_S: Final = 30.0
 _POLL_INTERVAL_S: Final = 2.0
 _SLACK_BLOCKS: Final = 8
 """The lag in blocks that is tolerated once a node has caught up. Under load some peer is always a block ahead."""
+_SLACK_MS: Final = 160
+"""So is a lag of the blocks that a fast network makes in this time, which a distant node always has."""
 
 
 def node_status(health: Health) -> Status:
@@ -189,10 +192,11 @@ class Monitor:
             self._refused_s = float("-inf")
         if trio.current_time() - self._refused_s < _REFUSAL_TTL_S:
             return "waiting", "the validators do not admit this node until it is voted in"
-        obstacle, is_near = node.obstacles.current, network_height - height <= _SLACK_BLOCKS
+        slack = max(_SLACK_BLOCKS, _SLACK_MS // max(node.parameters.block_interval_ms, SUSTAINED_INTERVAL_MS))
+        obstacle, is_near = node.obstacles.current, network_height - height <= slack
         if obstacle and (is_near or obstacle.code == "application_missing"):  # Other ones pass while it catches up.
             return "waiting", f"it cannot execute the next block: {obstacle.what}. {obstacle.hint}"
-        if heard and network_height - height > (_SLACK_BLOCKS if self._has_caught_up else 0):
+        if heard and network_height - height > (slack if self._has_caught_up else 0):
             return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"
         is_alone = has_seat and len(node.validators) == 1
         is_enough = has_enough_peers(genesis.engine, node.validators, key, heard, self._config.degree)

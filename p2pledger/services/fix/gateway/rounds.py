@@ -50,7 +50,6 @@ from p2pledger.client.api.preparing.own_sides import correction_if_rejected, fet
 from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.bundling import Unsigned
-from p2pledger.client.api.sending.deliveries import has_missed_deadline
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.parameters import limits_of
@@ -133,7 +132,7 @@ class Rounds:
         self._draft: tuple[float, Transaction] | None = None
         """The time at which the cached draft expires, and that draft.
 
-        Rounds take their fee and last valid height from it.
+        Rounds take their fee and expiry from it.
         """
 
     async def run(self) -> None:
@@ -404,11 +403,7 @@ class Rounds:
                     unpaid = outcome
                 elif outcome.open_until or (outcome.code == Reason.TOO_FAR_AHEAD and not outcome.height):
                     self._tenant.hold(request, refusal_by_ledger(outcome))
-                elif (
-                    outcome.rule == _NO_REST
-                    or has_missed_deadline(request.signed, outcome)
-                    or self._was_premature(request, outcome, executed_height)
-                ):
+                elif outcome.rule == _NO_REST or self._was_premature(request, outcome, executed_height):
                     request.is_reduced_to_fills |= outcome.rule == _NO_REST
                     request.state = State.URGENT if request.kind < 0 else State.QUEUED
                     request.signed, request.record = b"", b""
