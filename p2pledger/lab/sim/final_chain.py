@@ -6,6 +6,7 @@ Nodes finalise several blocks at once, and skip blocks by state sync, so only th
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 import msgpack
 
@@ -22,11 +23,15 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.chain.validity import is_deadline
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import operation_name
+
+_OF_VALIDITY: Final = (Reason.OK, Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE)
 
 
 def execute_final_chain(genesis: Genesis, evidence: Evidence) -> None:
-    """Fill ``evidence.changes``, and count the operations that succeeded and the changes of validators and rules.
+    """Fill ``evidence.changes``, and count successful operations, deadlines, and changes of validators and rules.
 
     It stops at a block that is missing or does not fit, which the validity checker reports.
     """
@@ -45,16 +50,19 @@ def execute_final_chain(genesis: Genesis, evidence: Evidence) -> None:
         changed = changed_rows(version, outcome.version) if evidence.is_modelled else ()
         rows = tuple((int(row.table), row.key, row.after) for row in changed)
         evidence.changes.append(BlockChanges(header.height, header.time_ms, rows, outcome.state_root, outcome.codes))
-        evidence.reached.update(f"operation: {name}" for name in _applied(batches, outcome))
+        evidence.reached.update(_cases(batches, outcome))
         evidence.reached.update(f"change: {name}" for name in _changes(previous, header, version))
         previous, version = header, outcome.version
 
 
-def _applied(batches: Sequence[core.Columns], outcome: Outcome) -> Iterator[str]:
+def _cases(batches: Sequence[core.Columns], outcome: Outcome) -> Iterator[str]:
     signed = (columns.transaction(at) for columns in batches for at in range(columns.count))
     for data, receipt in zip(signed, outcome.receipts(), strict=True):
+        body = msgpack.unpackb(data)[0]
         if receipt.succeeded:
-            yield from (operation_name(OPERATIONS[operation[0]]) for operation in msgpack.unpackb(data)[0][6])
+            yield from (f"operation: {operation_name(OPERATIONS[operation[0]])}" for operation in body[6])
+        if is_deadline(body[2]) and receipt.reason in _OF_VALIDITY:
+            yield f"deadline: {receipt.reason.title}"
 
 
 def _changes(previous: Header, header: Header, state: core.Version) -> Iterator[str]:

@@ -91,9 +91,10 @@ class Market:
         business: bool = False,
         rules: int = NEWEST_RULES,
         epoch_blocks: int = 0,
+        floor_ms: int = 0,
     ) -> None:
         """Build the genesis. ``interval_ms`` is a chain engine's target block time, and ``depth`` its
-        ``finality_depth``.
+        ``finality_depth``. ``floor_ms`` replaces the usual ``block_interval_ms``.
 
         ``business``: the genesis has the members and the register of ``lab.sim.business``, and the newest rules if
         ``rules`` are too old for that business.
@@ -102,6 +103,7 @@ class Market:
         self._chance = chance
         self._engine = engine
         self._profile = profile
+        self._floor_ms = floor_ms
         self.brokers = [f"broker-{index}" for index in range(BROKERS)]
         names = ["depository", "bank", *self.brokers, *(MEMBERS if business else ())]
         self.keys = {name: Keypair.from_seed(secret_of(seed, name)) for name in names}
@@ -150,6 +152,8 @@ class Market:
         parameters = Parameters(
             view_timeout_ms=400, view_timeout_cap_ms=3_200, drop_after_ms=30_000, epoch_blocks=epoch_blocks
         )
+        if self._floor_ms:
+            parameters = replace(parameters, block_interval_ms=self._floor_ms)
         if self._engine != "simplex":
             parameters = replace(
                 parameters,
@@ -238,7 +242,7 @@ class Market:
             return self._order(one, [one], moves, stage=2, kind="expired", until=chance.randrange(1, 6))
         if draw < 93:
             moves = [Transfer(source, target, CASH, amount)]
-            return self._order(one, [one], moves, stage=2, kind="too far ahead", until=2**40)
+            return self._order(one, [one], moves, stage=2, kind="too far ahead", until=2**39)
         if draw < 97:
             return chance.choice(self._made)
         return self._garbage(one, target)

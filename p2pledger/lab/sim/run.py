@@ -32,6 +32,7 @@ from p2pledger.lab.sim.byzantine import TWINS, disguise
 from p2pledger.lab.sim.byzantine.forgers import RetiredVoter
 from p2pledger.lab.sim.checkers import validate, validate_beyond
 from p2pledger.lab.sim.clients import Client
+from p2pledger.lab.sim.deadlines import Deadlines
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.evidence import Evidence, StateRows, Violation
 from p2pledger.lab.sim.final_chain import execute_final_chain
@@ -124,6 +125,7 @@ class Run:
             business=scenario.business,
             rules=scenario.rules_version,
             epoch_blocks=scenario.epoch_blocks,
+            floor_ms=scenario.floor_ms,
         )
         self.genesis = self.market.genesis
         self._chance = stream(seed, "run")
@@ -179,6 +181,7 @@ class Run:
         self._opening = self.market.openings()
         self._to_open: Counter[int] = Counter(order.stage for order in self._opening)
         self._last_order_us = 0
+        self.deadlines = Deadlines(self.market.keys.values(), stream(seed, "deadlines"))
         self._business = business(self) if business else None
         if scenario.business:
             cues = Plan(stream(seed, "business"), self.genesis.time_ms).cues
@@ -219,7 +222,7 @@ class Run:
             inline_us=self._draw_inline_us(name),
             routing=ROUTINGS[self.scenario.routing_of(name)],
         )
-        if self.scenario.routing and self.scenario.routing_of(name) == "by distance":
+        if self.scenario.floor_ms or (self.scenario.routing and self.scenario.routing_of(name) == "by distance"):
             self._vary_spare_cores(name, peer)
         kind = self._behaviours.get(name)
         if kind is None:
@@ -241,7 +244,7 @@ class Run:
         return SHARED_CORE_INLINE_US if shares_core else INLINE_US
 
     def _vary_spare_cores(self, name: str, peer: Peer) -> None:
-        """Give and take a spare core a few times, so that the node changes its routes in the middle of views."""
+        """Give and take a spare core a few times, so that the node changes its routes and its pace within views."""
         chance = stream(self.scenario.seed, "spare cores", name)
         peer.configure(SpareCoresSet(chance.randrange(2)))
         running = weakref.ref(peer)  # A crashed peer must release its state.
@@ -279,6 +282,12 @@ class Run:
             self.evidence.wanted.append((client.name, order.id))
         client.hand_in(order)
 
+    def _trade(self, client: Client, order: Order) -> None:
+        if self.scenario.has_deadlines and order.stage == 2:
+            now_ms = self._business.now_ms if self._business else self.genesis.time_ms + self.world.now_us // 1_000
+            order = self.deadlines.apply(order, now_ms)
+        self._hand_in(client, order)
+
     def _submit_business(self, operations: Sequence[Operation]) -> None:
         self.submit([self.market.business(operations)])
 
@@ -300,7 +309,7 @@ class Run:
             if index and not chance.randrange(3):
                 due_us[index] = due_us[index - 1]
             client = chance.choice(self.clients)
-            world.at(due_us[index], partial(self._hand_in, client, self.market.order()))
+            world.at(due_us[index], partial(self._trade, client, self.market.order()))
             self._last_order_us = max(self._last_order_us, time_us)
         offering = stream(self.scenario.seed, "offers", "run")
         for _ in range(self.scenario.offers):

@@ -22,6 +22,7 @@ from p2pledger.lab.sim.injected_faults import PLANTS, Plant
 from p2pledger.lab.sim.links import DISTRIBUTIONS
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.storage_faults import LOSES_VOTES, draw_storage_faults
+from p2pledger.primitives.chain.pace import NEW_NETWORK_INTERVAL_MS
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.faults import NO_FAULTS, Faults
@@ -164,6 +165,10 @@ class Scenario:
     """The nodes whose seats begin with an old key. That key runs on a further machine, and never stops voting."""
     epoch_blocks: int = 0
     """The length of a Simplex epoch; 0 selects a short one."""
+    floor_ms: int = 0
+    """The ``block_interval_ms`` of Simplex; 0 selects 20."""
+    has_deadlines: bool = False
+    """Half of the orders expire at a time instead of a height."""
 
     @property
     def rules_version(self) -> int:
@@ -209,6 +214,10 @@ class Scenario:
             places = tuple(chance.sample(honest, 2 if kind == "cut link" else 1))
             added.append(Fault(kind, begin_us, end_us, places, chance.choice(DEGRADATIONS[kind])))
         return replace(longer, faults=(*self.faults, *added))
+
+    def with_fast_blocks(self) -> Scenario:
+        """Give two seeds in three a new network's floor, so that their leaders choose the pace. Simplex only."""
+        return replace(self, floor_ms=NEW_NETWORK_INTERVAL_MS) if stream(self.seed, "pace").randrange(3) else self
 
     def with_distance(self) -> Scenario:
         """Spread the validators out and load them, so that they propose early and one passes its turns. Simplex only.
@@ -319,6 +328,7 @@ class Scenario:
             scenario = replace(scenario, offers=12) if has_offers else scenario
             if not beyond:
                 scenario = replace(scenario, turn_us=stream(seed, "turns", engine).choice(_TURNS_US))
+                scenario = replace(scenario, has_deadlines=Gate.DEADLINES.applies(scenario.rules_version))
             if business:
                 # The clocks jump, so every offer would come too late.
                 scenario = replace(scenario, business=True, offers=0, orders=16, bound_s=5 * scenario.bound_s)

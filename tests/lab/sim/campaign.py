@@ -30,6 +30,7 @@ COMMAND = "python -m tests.lab.sim.campaign"
 OPERATION_NAMES = tuple(f"operation: {operation_name(kind)}" for kind in OPERATIONS.values())
 _UPGRADE = "change: rules upgraded with business open"
 _CHANGES = (_UPGRADE, "change: validator seated", "change: validator unseated", "change: weight changed")
+_DEADLINES = ("deadline: ok", "deadline: expired")
 _REPLACEMENTS = ("operation: replace_node_key", "fault: vote by a replaced key")
 SHORT, LONG = 20, 1_000
 """From so many seeds on, a campaign must reach the usual names, and all of them."""
@@ -44,8 +45,8 @@ def expected(seeds: int) -> tuple[list[str], int]:
     if seeds >= LONG:
         faults = [f"fault: {kind}" for kind in (*FAULTS, *DEGRADATIONS, "vote by a replaced key")]
         skipped = "skipped leader: slow", "skipped leader: not_voting"
-        return [*_CHANGES, *faults, *skipped, *_PATHS, *EXPECTED, "check: idle"], 170
-    return ([_UPGRADE, *USUAL], 100) if seeds >= SHORT else ([], 0)
+        return [*_CHANGES, *faults, *skipped, *_PATHS, *EXPECTED, *_DEADLINES, "check: idle"], 170
+    return ([_UPGRADE, *USUAL, *_DEADLINES], 100) if seeds >= SHORT else ([], 0)
 
 
 def missing(reached: Counter[str], seeds: int) -> list[str]:
@@ -77,7 +78,7 @@ def draw_distant(seed: int) -> Scenario:
     """Return a seed's distant network. One in five keeps the rules under which no leader passes its turn."""
     rules = Gate.PASSED_TURNS.since - 1 if seed % 5 == 1 else None
     drawn = Scenario.draw(seed, 7, business=False, real_storage=seed % 5 == 0, rules=rules)
-    return replace(drawn.with_distance(), idle_s=300)
+    return replace(drawn.with_distance().with_fast_blocks(), idle_s=300)
 
 
 def live_distant(seed: int, _: Orders) -> tuple:

@@ -2,7 +2,7 @@
 
 The walk draws each block from the newest final state, and a client submits it. A seed concentrates on a few features,
 so that its short run reaches their later operations (swarm testing: Groce et al., 2012). Meanwhile the validators may
-change, members may replace their node keys, and the rules may be upgraded.
+change, members may replace their node keys, and the rules may be upgraded. Transactions expire by height and by time.
 """
 
 from __future__ import annotations
@@ -67,6 +67,7 @@ def draw_scenario(seed: int) -> Scenario:
     """Return the network and the faults of a seed. A third of the seeds begin before the newest gates."""
     rules = max(gate.since for gate in Gate) - 1 if seed % 3 == 1 else NEWEST_RULES
     drawn = Scenario.draw(seed, business=False, real_storage=seed % REAL_STORAGE_EVERY == 0, rules=rules)
+    drawn = drawn.with_fast_blocks()
     if seed % 4 >= 2:
         drawn = drawn.with_degradations()
     return replace(drawn, orders=0, offers=0, idle_s=300, bound_s=5 * drawn.bound_s, replaced=_draw_replaced(drawn))
@@ -117,7 +118,9 @@ class WalkMarket(Market):
 
     def __init__(self, scenario: Scenario) -> None:
         chance = stream(scenario.seed, "market")
-        super().__init__(scenario.seed, scenario.validators, chance, profile=scenario.profile)
+        super().__init__(
+            scenario.seed, scenario.validators, chance, profile=scenario.profile, floor_ms=scenario.floor_ms
+        )
         self.brokers = list(PEOPLE)
         self.keys = {name: key(name) for name in PEOPLE}
         self.node_keys = {name: key(name) for name in (*self.node_names, *map(predecessor_of, scenario.replaced))}
@@ -206,6 +209,7 @@ class Walk(Business):
         self._weights = run.market.weights[1:]
         self._blocks, self._next_us, self._next_height = self._script(), 0, 0
         self._is_founded = self._lacks_links = False
+        self._sent, self._repeats = [], stream(seed, "repeats")
         run.evidence.is_modelled = False
         for weights in run.market.weights:
             self.world.unseated.update(name for name in run.market.node_names if name not in weights)
@@ -272,9 +276,18 @@ class Walk(Business):
         self.move_clocks(time_ms - self.now_ms)
         if transactions:
             bodies = {signed: unpack(signed)[0] for signed, _ in transactions}
-            self._run.submit([Order(data, identifier_of(body), body[2], 3, "walk") for data, body in bodies.items()])
+            orders = [Order(data, identifier_of(body), body[2], 3, "walk") for data, body in bodies.items()]
+            self._run.submit(self._vary(orders) if self._is_founded else orders)
         elif self._has_work:
             self._next_height = self.height + 1
+
+    def _vary(self, orders: list[Order]) -> list[Order]:
+        """Give some orders a deadline, a few even before the upgrade, and repeat an order from an earlier block."""
+        share = 0.5 if Gate.DEADLINES.applies(self._stage.rules_version) else 0.1
+        orders = [self._run.deadlines.apply(order, self.now_ms, share) for order in orders]
+        repeated = [self._repeats.choice(self._sent)] if self._sent else []
+        self._sent += orders
+        return list(dict.fromkeys([*orders, *repeated]))
 
     def _script(self) -> Iterator[None]:
         """Yield after each block that the walker has drawn."""

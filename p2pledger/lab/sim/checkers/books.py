@@ -250,16 +250,16 @@ class Books:
         self._reward(height, header[7], earned)
         return receipts
 
-    def follow_block(self, header: Any, applied: Iterable[Any]) -> list[str]:
+    def follow_block(self, header: Any, outcomes: Iterable[tuple[Any, int]]) -> list[str]:
         """Apply only a block's changes of validators and of the rules version, and return any faults found.
 
-        ``applied`` has the bodies of the block's successful transactions.
+        ``outcomes`` has the body and the receipt code of each of the block's transactions.
         """
-        self.height, faults = header[4], []
-        for body in applied:
-            if not self.height <= body[2] <= self.height + self.parameters[0]:
-                faults.append("applies a transaction outside its validity")
-            for code, *fields in body[6]:
+        self.height, self.time_ms, faults = header[4], header[6], []
+        for body, outcome in outcomes:
+            if outcome in (OK, EXPIRED, TOO_FAR) and outcome != (validity := self._validity(body[2])):
+                faults.append(f"gives code {outcome} to a transaction whose validity has code {validity}")
+            for code, *fields in body[6] if outcome == OK else ():
                 if (code in (13, 14) and self._apply_seats(code, *fields)) or (code == 15 and self._activate(*fields)):
                     faults.append(f"applies an operation {code} that the reference ledger refuses")
                 if code == 240 and self._replace_node_key(*fields):
@@ -329,14 +329,18 @@ class Books:
     def _is_deadline(self, valid_until: int) -> bool:
         return valid_until >= 2**40 and Gate.DEADLINES.applies(self.rules_version)
 
-    def _validate(self, height: int, body: Any, identifier: bytes, signers: set[bytes], operations: Any) -> None:
-        valid_until, now, lead = body[2], height, self.parameters[0]
+    def _validity(self, valid_until: int) -> int:
+        now, lead = self.height, self.parameters[0]
         if self._is_deadline(valid_until):
             now, lead = self.time_ms, 60_000 * (5 if valid_until % 60_000 else 25 * 60)
         if valid_until < now:
-            raise Refused(EXPIRED)
-        if valid_until > now + lead:
-            raise Refused(TOO_FAR)
+            return EXPIRED
+        return TOO_FAR if valid_until > now + lead else OK
+
+    def _validate(self, height: int, body: Any, identifier: bytes, signers: set[bytes], operations: Any) -> None:
+        valid_until = body[2]
+        if validity := self._validity(valid_until):
+            raise Refused(validity)
         if (valid_until, identifier) in self.replay:
             raise Refused(DUPLICATE)
         if self._fee(body) > body[5]:
@@ -758,8 +762,8 @@ def replay(evidence: Evidence) -> History:
             receipts = books.execute_block(header, transactions, given)
             history.business[height] = [each for at in given if not receipts[at][1] for each in transactions[at][0][6]]
         else:
-            applied = [body for (body, _), (_, code, _) in zip(transactions, receipts, strict=False) if not code]
-            faults += [f"the final block of height {height} {each}" for each in books.follow_block(header, applied)]
+            coded = [(body, code) for (body, _), (_, code, _) in zip(transactions, receipts, strict=False)]
+            faults += [f"the final block of height {height} {each}" for each in books.follow_block(header, coded)]
         if changed:
             books.shared.update((key, value) for table, key, value in changed.rows if table == SHARED)
         state_root = changed.root if changed and evidence.business else books.root()
