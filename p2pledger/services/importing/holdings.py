@@ -169,7 +169,7 @@ class Holdings:
         The transaction repeats the marker, so it fails even if a node submits it.
         """
         market, client = self._market, self._market.client
-        payer, until = market.own[0], client.seen_height + client.genesis.parameters.replay_window // 2
+        payer, until = market.own[0], await client.next_valid_until(is_cached=False)
         trial = Transaction(client.genesis.network_id, until, os.urandom(16), payer, (marker, marker), 2 * market.fee)
         keys = [key for account in {payer, marker.opener} for key in market.keys_of(account)]
         answer = await client.simulate(trial.sign(keys))

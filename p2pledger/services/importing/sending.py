@@ -11,6 +11,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -24,6 +25,8 @@ from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.client.api.sending.submissions import TURNS_TO_SEND
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.failover import read_with_retry
+from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.market.features.drafts.rules import MAX_OPEN
 from p2pledger.primitives.chain.transactions import Transaction, decode_operation
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
@@ -102,6 +105,8 @@ class Sender:
     def __init__(self, market: Market, staging: Staging, *, is_dry_run: bool, timeout_s: float) -> None:
         self._market, self._staging, self.is_dry_run, self._timeout_s = market, staging, is_dry_run, timeout_s
         self.rehearsal = Rehearsal(market.client, market.now_ms)
+        self._valid_until = 0
+        """The expiry of the next transactions. It stays 0 in a dry run."""
         self._posted: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
         self._asked: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
         self._open: defaultdict[bytes, int] = defaultdict(int)
@@ -165,7 +170,7 @@ class Sender:
         async with background_tasks() as nursery:
             for page in pages:
                 ready = [sendable for job in page if (sendable := await self._sendable(job))]
-                signed = await trio.to_thread.run_sync(self._sign, ready)
+                signed = await self._sign_now(ready)
                 await wait_until_below(_PAGES_IN_FLIGHT if are_independent else 1)
                 deliveries.append(_Delivery())
                 nursery.start_soon(deliver, signed, deliveries[-1])
@@ -229,16 +234,23 @@ class Sender:
         operations = (post, *(SignDraft(post.id, account) for account in here))
         return job._replace(operations=operations, signers=(by, *here), missing=missing)
 
+    async def _sign_now(self, jobs: Sequence[Job]) -> list[tuple[Job, OutboxEntry]]:
+        client = self._market.client
+        if jobs and not self.is_dry_run:
+            window = client.genesis.parameters.replay_window
+            choose = partial(client.next_valid_until, else_height=client.seen_height + window - window // 10)
+            with allow_stale_while_preparing():
+                self._valid_until = await read_with_retry([client], choose, self._timeout_s)
+        return await trio.to_thread.run_sync(self._sign, jobs)
+
     def _sign(self, jobs: Sequence[Job]) -> list[tuple[Job, OutboxEntry]]:
         market, genesis, unsigned = self._market, self._market.client.genesis, []
-        window = genesis.parameters.replay_window
-        until = 0 if self.is_dry_run else market.client.seen_height + window - window // 10
         salts = os.urandom(16 * len(jobs))
         for at, job in enumerate(jobs):
             payer = market.own[0] if market.fee else job.signers[0]  # New parties have no native money.
             fee = market.fee * len(job.operations)
             transaction = Transaction(
-                genesis.network_id, until, salts[16 * at : 16 * at + 16], payer, job.operations, fee
+                genesis.network_id, self._valid_until, salts[16 * at : 16 * at + 16], payer, job.operations, fee
             )
             keys = [key for account in {payer, *job.signers} for key in market.keys_of(account)]
             unsigned.append((transaction, keys))
@@ -271,7 +283,8 @@ class Sender:
             if not expired:
                 return
             await self._market.client.final_height()
-            signed = self._sign(expired)
+            self._market.client.signing_clock.reset()
+            signed = await self._sign_now(expired)
 
     def _note(self, job: Job, draft: bytes, missing: Sequence[bytes]) -> None:
         self._staging.mark(job.row, State.DRAFTED)
@@ -342,11 +355,11 @@ class Sender:
         for line in {line.id: line for line in self._asked.pop(salt, ())}.values():
             if is_wrong(decode_operation(bytes.fromhex(line.operations[0]))):
                 job = Job(row, salt, (DeclineDraft(line.id, line.missing[0], _CORRECTED),), line.missing)
-                await self._deliver(self._sign([job]), lambda _, outcome: outcome.check())
+                await self._deliver(await self._sign_now([job]), lambda _, outcome: outcome.check())
 
     async def _withdraw(self, job: Job, line: DraftLine) -> None:
         """Decline a row's outdated draft, so that nobody can complete both. Raises ``Refused`` if that is too late."""
         if line.status == "open":
             job = job._replace(operations=(DeclineDraft(line.id, line.by, _WITHDRAWN),), signers=(line.by,))
-            await self._deliver(self._sign([job]), lambda _, outcome: outcome.check())
+            await self._deliver(await self._sign_now([job]), lambda _, outcome: outcome.check())
             self._open[line.by] -= 1

@@ -45,6 +45,7 @@ from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.market.features.confidential.verification import verify_legs
 from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer
+from p2pledger.primitives.chain.validity import SHORT_LEAD_MS, is_deadline, is_long_lived
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair, verify
@@ -71,6 +72,7 @@ _MAX_ATTEMPTS: Final = 64
 """The maximum number of an account's signed payment attempts whose outcome is still open."""
 _MAX_OUTBOX: Final = 1_024
 _VALID_HEIGHTS: Final = 5_000
+"""The number of blocks for which a transaction is valid on a network without deadlines."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,11 +154,16 @@ class Keeper:
     async def draft(self, operations: Sequence[Operation], salt: bytes = b"") -> Transaction:
         """Return a transaction that the keeper pays for."""
         fee, salt = await self.client.least_fee() * len(operations), salt or os.urandom(16)
-        return Transaction(self._spec.network_id, self._valid_until, salt, self.account, tuple(operations), fee)
+        return Transaction(self._spec.network_id, await self._valid_until(), salt, self.account, tuple(operations), fee)
 
-    @property
-    def _valid_until(self) -> int:
-        return self.register.height + min(_VALID_HEIGHTS, self._spec.parameters.replay_window // 2)
+    async def _valid_until(self) -> int:
+        height = self.register.height + min(_VALID_HEIGHTS, self._spec.parameters.replay_window // 2)
+        return await self.client.next_valid_until(is_cached=False, else_height=height)
+
+    def _lasts_too_long(self, valid_until: int) -> bool:
+        if is_deadline(valid_until):
+            return valid_until > self.now_ms + SHORT_LEAD_MS or is_long_lived(valid_until)
+        return valid_until > self.register.height + self._spec.parameters.replay_window
 
     async def blind(self, account: bytes, asset: bytes, reference: bytes) -> bytes:
         """Return the first half of a new payment's marker."""
@@ -189,7 +196,7 @@ class Keeper:
                 required[:4],
                 tickets.wanted(self._db, account, (await self.policy(account)).version),
                 self.now_ms,
-                self._valid_until,
+                await self._valid_until(),
                 await self.client.least_fee(),
             )
 
@@ -282,7 +289,7 @@ class Keeper:
             raise KeeperRefused(
                 "the transaction is for another network, or its maximum fee is too high", code="bad_transaction"
             )
-        if transaction.valid_until > self.register.height + self._spec.parameters.replay_window:
+        if self._lasts_too_long(transaction.valid_until):
             raise KeeperRefused("the transaction is valid for too long", code="bad_transaction")
         if transaction.fee_payer != pool_of(pools, legs[0].asset).keeper:
             raise KeeperRefused("the keeper of the first leg must pay the fee", code="bad_transaction")

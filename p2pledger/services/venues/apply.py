@@ -190,7 +190,8 @@ class _Run:
     async def _send(self, jobs: Sequence[_Job]) -> None:
         client = self._market.client
         for attempts_left in reversed(range(_ATTEMPTS)):
-            until = await client.final_height() + client.genesis.parameters.replay_window * 9 // 10
+            height = await client.final_height() + client.genesis.parameters.replay_window * 9 // 10
+            until = await client.next_valid_until(is_cached=False, else_height=height)
             signed = [self._signed(job, until) for job in jobs]
             outcomes, expired = await client.submit_and_wait(signed, timeout_s=self._timeout_s), []
             for job, outcome in zip(jobs, outcomes, strict=True):

@@ -35,7 +35,7 @@ class SigningClock:
         self._client = client
         self.ahead_ms: Callable[[], int] = lambda: 0
         """Returns how far a development cluster's clocks were advanced."""
-        self._lock = trio.Lock()
+        self._reading: trio.Event | None = None
         self._node: ClockAnswer | None = None
         self._read_ms: int | None = None
         self._read_s = 0.0
@@ -63,7 +63,7 @@ class SigningClock:
         if is_cached:
             await self._refresh(self._own_ms())
         else:
-            await self._read_anew()
+            await self._read()
         if self._node is None or not Gate.DEADLINES.applies(self._node.rules_version):
             return 0
         deadline_ms = deadline_after(self._node_ms(), validity_s)
@@ -78,20 +78,25 @@ class SigningClock:
 
     async def _refresh(self, own_ms: int) -> None:
         if self._is_outdated(own_ms):
-            async with self._lock:
-                if self._is_outdated(own_ms):
-                    await self._read(own_ms)
+            await self._read()
 
-    async def _read_anew(self) -> None:
-        """Read the node's clock, unless a concurrent call's reading arrives first."""
+    async def _read(self) -> None:
+        """Read the node's clock, unless a concurrent call's reading arrives first.
+
+        Waiting calls resume together, and so can share their signatures. A lock would release them one by one.
+        """
         before = self._node
-        async with self._lock:
-            if self._node is before or self._node is None:
-                await self._read(self._own_ms())
-
-    async def _read(self, own_ms: int) -> None:
-        self._node = await read_node_clock(self._client)
-        self._read_ms, self._read_s = own_ms, trio.current_time()
+        while self._reading is not None:
+            await self._reading.wait()
+            if self._node is not before and self._node is not None:
+                return
+        own_ms, self._reading = self._own_ms(), trio.Event()
+        try:
+            self._node = await read_node_clock(self._client)
+            self._read_ms, self._read_s = own_ms, trio.current_time()
+        finally:
+            self._reading.set()
+            self._reading = None
 
     def _is_outdated(self, own_ms: int) -> bool:
         do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS

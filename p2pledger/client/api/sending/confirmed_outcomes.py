@@ -15,6 +15,7 @@ The client also leaves a node that keeps a transaction waiting. Waiting calls th
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -32,7 +33,7 @@ from p2pledger.engine.rpc.witnesses import ACCEPTED_CODES, RETRYABLE_CODES, Witn
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Settled
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.chain.validity import is_deadline
+from p2pledger.primitives.chain.validity import SHORT_LEAD_MS, has_expired, is_deadline
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import TRIAL_REASONS, Reason
@@ -132,10 +133,11 @@ class ConfirmedOutcomes:
                     await trio.sleep(_RESUBMIT_PAUSE_S)  # The end of the session clears what was awaited.
                 else:
                     now_s, self._unaccepted_since_s = trio.current_time(), inf
+                    long_ago_ms = time.time_ns() // 1_000_000 - SHORT_LEAD_MS  # A resubmission is awaited anew.
                     self._awaited = {
                         identifier: _Awaited(each.valid_until, now_s)
                         for identifier, each in self._awaited.items()
-                        if each.valid_until > client.seen_height
+                        if not has_expired(each.valid_until, client.seen_height, long_ago_ms)
                     }
             elif self._reported:
                 reported = {key: self._reported.pop(key) for key in [*islice(self._reported, _MAX_LOOKUPS)]}

@@ -283,8 +283,12 @@ class ReliableSubmitter(Submissions):
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
 
-    async def next_valid_until(self, valid_for_s: float = CALL_VALIDITY_S, *, is_cached: bool = True) -> int:
+    async def next_valid_until(
+        self, valid_for_s: float = CALL_VALIDITY_S, *, is_cached: bool = True, else_height: int = 0
+    ) -> int:
         """Return the ``valid_until`` for a transaction that is signed now: a deadline if possible, else a height.
+
+        ``else_height`` replaces the usual height.
 
         The chain engines make blocks at a fixed rate, so their heights measure time already. A genesis with a narrow
         replay window asks nodes to remember few transactions, and so gets heights too.
@@ -293,7 +297,7 @@ class ReliableSubmitter(Submissions):
         if self._genesis.engine == "simplex" and window >= _VALIDITY_BLOCKS:
             if deadline_ms := await self.signing_clock.deadline(valid_for_s, is_cached=is_cached):
                 return deadline_ms
-        return self.seen_height + (window if valid_for_s > CALL_VALIDITY_S else self._validity_blocks)
+        return else_height or self.seen_height + (window if valid_for_s > CALL_VALIDITY_S else self._validity_blocks)
 
     async def _require_sendable(self, operations: Callable[[], Iterable[Operation]], timeout_s: float = inf) -> None:
         """Refuse business under retired rules before an outbox keeps it, which would send it after the upgrade."""

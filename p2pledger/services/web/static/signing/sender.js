@@ -7,6 +7,8 @@ import { bytesOf, hexOf } from "../proof/bytes.js";
 import { decode, encode } from "../proof/messagepack.js";
 import { DAY_MS, contentId, encodeOperation, randomSalt, stepDigests, taggedHash } from "./operations.js";
 
+const DEADLINES_VERSION = 10;
+const VALID_MS = 180_000;
 const VALID_BLOCKS = 1000;
 const MAX_STEP_BYTES = 32_768;
 const POSTED_AT_ONCE = 24;
@@ -32,6 +34,13 @@ function bitmap(steps) {
   return hexOf(bytes);
 }
 
+/** Returns a deadline if the network takes one, and else a height. It follows `Client.next_valid_until`. */
+function validUntil({ engine, rules_version: rules, parameters: { replay_window: window } }, status) {
+  if (engine !== "simplex" || rules < DEADLINES_VERSION || window < VALID_BLOCKS) return status.final_height + Math.min(VALID_BLOCKS, window);
+  const least = Date.parse(status.ledger_now_at) + VALID_MS;
+  return least - (least % 1000) + 999;
+}
+
 /** Returns a request with its pending steps. Throws unless all its steps hash to the identifier. */
 export async function readRequest(id) {
   const { rows, answer: { request } } = await allPages("views/approval", { approval: id });
@@ -52,9 +61,9 @@ export class Sender {
     this.payer = this.needsApproval && network.parameters.least_fee ? feeAccount : account;
   }
 
-  async #sign(operations, height) {
-    const { network_id: network, parameters: { least_fee: fee, replay_window: window } } = this.network;
-    const body = [1n, bytesOf(network), BigInt(height + Math.min(VALID_BLOCKS, window)), bytesOf(randomSalt()), bytesOf(this.payer),
+  async #sign(operations, until) {
+    const { network_id: network, parameters: { least_fee: fee } } = this.network;
+    const body = [1n, bytesOf(network), BigInt(until), bytesOf(randomSalt()), bytesOf(this.payer),
       BigInt(fee) * BigInt(operations.length), operations.map((each) => decode(bytesOf(each), "an operation"))];
     const signature = bytesOf(await signatureFor(taggedHash("tx1", encode(body))));
     return btoa(String.fromCharCode(...encode([body, [[bytesOf(this.key), signature]]])));
@@ -64,8 +73,8 @@ export class Sender {
   async submit(lists) {
     const outcomes = [];
     for (const batch of batches(lists, 250, 500_000)) {
-      const { final_height: height } = await get("status");
-      const transactions = await Promise.all(batch.map((each) => this.#sign(each, height)));
+      const until = validUntil(this.network, await get("status"));
+      const transactions = await Promise.all(batch.map((each) => this.#sign(each, until)));
       const { lines } = await send("POST", "submissions", { seconds: 60 }, JSON.stringify({ transactions }));
       if (lines.some((each) => each.state === "pending")) throw new Problem({ code: "not_final", detail: "" });
       outcomes.push(...lines);
