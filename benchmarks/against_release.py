@@ -176,9 +176,12 @@ class Side:
     rules: int
     parameters: Mapping[str, int]
 
-    def run(self, plan: Mapping[str, Any], kind: str = "settling", **options: Any) -> dict[str, Any]:
+    def parameters_of(self, plan: Mapping[str, Any]) -> dict[str, int]:
         given = founded_pace(self.rules) if plan["parameters"] == FOUNDED else plan["parameters"]
-        plan = {**plan, "parameters": {**self.parameters, **given}}
+        return {**self.parameters, **given}
+
+    def run(self, plan: Mapping[str, Any], kind: str = "settling", **options: Any) -> dict[str, Any]:
+        plan = {**plan, "parameters": self.parameters_of(plan)}
         worker = str(REPOSITORY / "benchmarks" / "side_worker.py")
         run = run_in(REPOSITORY, plan, worker, str(self.source), str(self.rules), kind=kind, **options)
         echo(f"        {describe_run(run)}")
@@ -447,7 +450,7 @@ def compare(options: argparse.Namespace) -> int:
     sides = {name: side_of(path) for name, path in sources.items()}
     intervals_ms = {}
     for name, side in sides.items():
-        plan = Plan(parameters={**side.parameters, **plan_of(options, 0)["parameters"]})
+        plan = Plan(parameters=side.parameters_of(plan_of(options, 0)))
         intervals_ms[name] = plan.cluster_parameters().block_interval_ms
         echo(f"{name}: rules version {side.rules}, block interval {intervals_ms[name]} ms")
     if options.cometbft is not None:

@@ -3,7 +3,7 @@
     python benchmarks/bench_catch_up.py
     python benchmarks/bench_catch_up.py --real
 
-The three are near each other, and the block interval is 20 ms or ``--interval``. The fourth has caught up once it lacks
+The three are near each other, and have a new network's pace or ``--interval``. The fourth has caught up once it lacks
 no block that was final at the first validator a second earlier.
 
 By default the network is that of ``bench sim predict`` with free processors and syncs of 1 ms, so only the links and
@@ -40,6 +40,7 @@ from p2pledger.lab.load.cluster_queries import open_world
 from p2pledger.lab.load.orders import OrderDesk
 from p2pledger.lab.load.trades import generated_trades, generated_world
 from p2pledger.lab.sim.timed import Costs, TimedNetwork
+from p2pledger.primitives.chain.pace import NEW_NETWORK_INTERVAL_MS
 from p2pledger.primitives.errors import P2PLedgerError
 
 _POLLS_PER_S: Final = 10
@@ -53,7 +54,7 @@ class Plan:
     round_trip_ms: float = 200.0
     rate: float = 50.0
     limit_s: float = 120.0
-    interval_ms: int = 20
+    interval_ms: int = NEW_NETWORK_INTERVAL_MS
 
     @property
     def parameters(self) -> dict[str, int]:
@@ -141,7 +142,7 @@ def main() -> int:
     add("--round-trip", type=float, default=usual.round_trip_ms, help="milliseconds")
     add("--rate", type=float, default=usual.rate, help="trades a second")
     add("--limit", type=float, default=usual.limit_s, help="seconds")
-    add("--interval", type=int, default=usual.interval_ms, help="block_interval_ms; a new network has 1")
+    add("--interval", type=int, default=usual.interval_ms, help="block_interval_ms")
     modes = parser.add_mutually_exclusive_group()
     modes.add_argument("--charge-cpu", action="store_true")
     modes.add_argument("--real", action="store_true")

@@ -47,7 +47,6 @@ from p2pledger.lab.bench.interruption import run_script
 from p2pledger.lab.bench.machine import busy_cores, describe_machine
 from p2pledger.lab.bench.plots import standalone_svg
 from p2pledger.lab.bench.report import stages_plot
-from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.stages import stage_rows
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.primitives.errors import P2PLedgerError
@@ -238,7 +237,6 @@ def steps_of(
         for system, runner, offers in systems:
             overload = {**plan, "seconds": size.overload_s}
             steps[f"{system} under overload"] = partial(throughput, system, runner, offers, overload)
-        steps["a founded network"] = partial(latency_of, "founded", ours, RATES[0], {**plan, "parameters": FOUNDED})
         for row, rate_of in programs.items():
             steps[row] = lambda row=row, rate_of=rate_of: {row: rate_of(size.library_s)}
         steps["FIX and HTTP"] = interfaces
@@ -297,22 +295,19 @@ def blocks_of(results: Results) -> dict[str, str]:
     def held(title: str, name: str) -> tuple[str, ...]:
         return title, text(f"{name} rate"), text(f"{name} p50", "ms"), text(f"{name} p99", "ms")
 
-    interval, duration = f"{FOUNDED['block_interval_ms']} ms", f"{size['hold_s'] / 60:.2g} minutes"
-    local_interval = f"{Plan().cluster_parameters().block_interval_ms} ms"
+    duration = f"{size['hold_s'] / 60:.2g} minutes"
     plot = "\n\n![The stages of a typical trade, from single traced runs](plots/stages.svg)"
     postgres = "one PostgreSQL server, without a replica or signatures, on the same eight accounts"
     return {
-        "headline": f"Four validators and their load share {machine}. "
-        f"A founded network's block interval is {interval}, and a local cluster's is {local_interval}.\n\n"
+        "headline": f"Four validators and their load share {machine}.\n\n"
         + table(
-            ("measurement", "block interval", "result"),
-            (f"trades a second that both firms have signed, sustained for {duration}", interval, text("trades rate")),
-            ("the same when each firm sends its own side, for its customers", interval, text("own-sides rate")),
-            (f"transactions a second of a market's daily mix with an index, sustained for {duration}", interval,
+            ("measurement", "result"),
+            (f"trades a second that both firms have signed, sustained for {duration}", text("trades rate")),
+            ("the same when each firm sends its own side, for its customers", text("own-sides rate")),
+            (f"transactions a second of a market's daily mix with an index, sustained for {duration}",
              text("market rate")),
-            ("median time to finality at 100 trades a second", interval, text("founded: p50 at 100/s (ms)", "ms")),
-            ("the same", local_interval, beside_peer("p50 at 100/s (ms)", "ms")),
-            ("transfers a second that one core verifies and executes, without a network", "",
+            ("median time to finality at 100 trades a second", beside_peer("p50 at 100/s (ms)", "ms")),
+            ("transfers a second that one core verifies and executes, without a network",
              text("transfers verified and executed")),
             align="---",
         ),
@@ -327,7 +322,7 @@ def blocks_of(results: Results) -> dict[str, str]:
         )
         + (plot if results.each("stages") else ""),
         "sustained": table(
-            (f"for {duration}, at a block interval of {interval}", "rate per second", "p50", "p99"),
+            (f"for {duration}", "rate per second", "p50", "p99"),
             held("plain trades, without an index", "trades"),
             held("own-side trades in customers' accounts, without an index", "own-sides"),
             held(f"transactions of a market of {size['investors']:,} investors, with one index", "market"),

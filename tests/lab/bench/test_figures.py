@@ -11,7 +11,6 @@ import pytest
 
 from p2pledger.lab.bench.early_end import FELL_BEHIND
 from p2pledger.lab.bench.histogram import Histogram
-from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import P2PLedgerError
 
 REPOSITORY = Path(__file__).parents[3]
@@ -42,10 +41,7 @@ def test_both_pages_get_the_same_medians_and_keep_their_other_text(figures, tmp_
         blocks |= dict(MARKED.findall(after))
     assert blocks.keys() == figures.blocks_of(results).keys()
     assert "| p50 at 100 trades/s | 12.5 ms | 50.0 ms | 0.25 |" in blocks["latency"]
-    assert (
-        f"| {Plan().cluster_parameters().block_interval_ms} ms | 12.5 ms; tuned CometBFT: 50.0 ms |"
-        in blocks["headline"]
-    )
+    assert "at 100 trades a second | 12.5 ms; tuned CometBFT: 50.0 ms |" in blocks["headline"]
     assert "| `ledger.each_of` | not measured |" in blocks["library"]
 
 
