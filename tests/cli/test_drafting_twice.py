@@ -1,6 +1,7 @@
 """A draft that is prepared twice, or a signature that waits, repeats nothing."""
 
 import json
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ from p2pledger import P2PLedgerError, sync
 from p2pledger.market.contracts.terms import Terms
 from tests.client.api.market_calls import BOND, CASH, transfer_call
 from tests.cluster.loans import after, loan
+from tests.services.venues.files import directory_of
 
 A, B = "broker-1", "broker-2"
 
@@ -223,3 +225,32 @@ def test_a_request_from_before_the_upgrade_is_still_compared(p2pledger):
         assert p2pledger("network", "rules", "upgrade", "--wait", "-d", cluster.directory).code == 0
         with sync.connect(cluster.directory) as ledger:
             assert code_of(ledger.request_approval, [transfer_call()]) == "already_booked"
+
+
+def settle_request(ledger, request, other):
+    """Approve a request, and have the other firm sign the drafts that it has posted."""
+    ledger.approve(request)
+    for posted in ledger.drafts(other):
+        with suppress(P2PLedgerError):
+            ledger.sign_posted(posted.id, by=other)
+
+
+@pytest.mark.parametrize(("sellers_route", "count"), [("direct", 1), ("request", 1), ("request", 2)])
+def test_two_firms_that_give_a_deal_one_key_settle_it_once(tmp_path, sellers_route, count):
+    trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        ledger, steps = cluster.ledger(), [("trade", trade)] * count
+        before, requests = ledger.holdings(B)[BOND], []
+        for firm, other in [(B, A)] + [(A, B)] * (sellers_route == "request"):
+            with sync.connect(directory_of(cluster, tmp_path / firm, firm)) as own:
+                requests.append((own.request_approval(steps, once="T-1"), other))
+                assert own.request_approval(steps, once="T-1").id == requests[-1][0].id
+        if sellers_route == "direct":
+            ledger.trade(**trade, once="T-1").check()
+        for request, other in requests:
+            settle_request(ledger, request, other)
+        assert ledger.holdings(B)[BOND] == before + 5 * count
+
+        assert code_of(ledger.request_approval, steps[:1], once="T-2", deadline="6d") == "usage"
+        settle_request(ledger, ledger.request_approval(steps, once="T-2"), B)
+        assert ledger.holdings(B)[BOND] == before + 10 * count

@@ -23,7 +23,7 @@ from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.program_files import names_with_descriptions
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
-from p2pledger.client.api.drafting.draft_stamps import require_usable
+from p2pledger.client.api.drafting.draft_stamps import require_usable, with_request_key
 from p2pledger.client.api.drafting.drafts import Draft, format_columns
 from p2pledger.client.api.drafting.posted import PostedDrafts, deadline_ms
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, no_signers_error
@@ -245,16 +245,20 @@ class ApprovalQueue:
         content = content or digest_of(each for operations in transactions for each in operations)
         salt = _salt_of(once, content) if once else os.urandom(16)
         expires_ms = deadline_ms(deadline, max(now_ms, (await self.for_party(by)).time_ms))
+        first = await self._find_first(by, salt) if once else b""
+        if once and not first:
+            await self._read(partial(require_not_sent, self.client, by, once))
+        is_key_chosen = bool(once) and not is_key_automatic and once != _key_of_drafts(draft_ids)
+        if is_key_chosen and not first and await self._is_in_force(Gate.HELD_KEYS):
+            stamp_steps = partial(with_request_key, self.client, transactions, signers, once, by, expires_ms)
+            transactions = await self._read(stamp_steps)
         steps = []
         for operations, accounts, draft in zip_longest(transactions, signers, draft_ids):
             post = PostDraft(by, os.urandom(16), encode_operations(operations), expires_ms, separate)
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
             named = draft or (b"" if separate else _signed_draft(operations)) or post.salt
             steps.append((named[:16], operations if is_own else (post, SignDraft(post.id, by))))
-        first = await self._find_first(by, salt) if once else b""
-        if once and not first:
-            await self._read(partial(require_not_sent, self.client, by, once))
-        is_further = separate or (bool(once) and not is_key_automatic and once != _key_of_drafts(draft_ids))
+        is_further = separate or is_key_chosen
         if not (first or is_further or Gate.EQUAL_STEPS.applies(self.client.genesis.rules)):
             await self._require_no_equal(by, [operations for _, operations in steps])
         for operations in () if first or separate else transactions:

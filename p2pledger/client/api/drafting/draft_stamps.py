@@ -6,6 +6,7 @@ Before rules version 10 there are no stamps. The client then refuses a draft tha
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Collection, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
@@ -17,6 +18,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.transactions import Open, Transfer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.approvals import APPROVAL_OPERATIONS
 from p2pledger.primitives.market.drafts import (
@@ -101,12 +103,46 @@ def stamp_with_key(genesis: Genesis, once: str, now_ms: int, author: bytes, sign
     )
 
 
+async def with_request_key(
+    client: Client,
+    steps: Sequence[Sequence[Operation]],
+    signers: Sequence[Collection[bytes]],
+    once: str,
+    author: bytes,
+    expires_ms: int,
+) -> list[Sequence[Operation]]:
+    """Return the steps of an approval request, with its idempotency key in a stamp on each that others sign too.
+
+    A request holds its key only for its own account, so another signer could make the same deal under the same key.
+    A key serves one draft. Each of several steps therefore gets a key that is derived from the request's, its own
+    operations, and the number of equal steps before it. Raises InvalidInput if the request would outlast its key.
+    """
+    now_ms, seen = (await read_node_clock(client)).time_ms, Counter[bytes]()
+    stamped = list(steps)
+    for at, (operations, accounts) in enumerate(zip(steps, signers, strict=True)):
+        if len(accounts) == 1 or not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
+            continue
+        stamp = stamp_with_key(client.genesis, once, now_ms, author, accounts)
+        if len(steps) > 1:
+            seen[digest := digest_of(operations)] += 1
+            stamp = replace(stamp, idempotency_key=_derived_key(f"{once} {digest.hex()} {seen[digest]}"))
+        elif expires_ms >= stamp.key_ends_ms:
+            why = "the other signers' keys expire then, so the deal could settle twice"
+            raise InvalidInput(f"the deadline must be before {time_text(stamp.key_ends_ms)}", why=why, code="usage")
+        stamped[at] = *operations, stamp
+    return stamped
+
+
+def _derived_key(text: str) -> bytes:
+    """Return a key that no direct call has, so that its draft may outlast the lifetime of keys."""
+    return REFERENCE_KEY_PREFIX + key_digest(text)[len(REFERENCE_KEY_PREFIX) :]
+
+
 def _stamp_without_key(operations: Sequence[Operation], now_ms: int) -> StampDraft:
     """Return a stamp, with a derived key if a payment has a reference. A reference may recur, so the day counts."""
     for each in operations:
         if isinstance(each, Transfer) and each.reference:
-            digest = key_digest(f"{digest_of(operations).hex()} {now_ms // DAY_MS}")
-            key = REFERENCE_KEY_PREFIX + digest[len(REFERENCE_KEY_PREFIX) :]
+            key = _derived_key(f"{digest_of(operations).hex()} {now_ms // DAY_MS}")
             return StampDraft(os.urandom(16), now_ms, each.source, key)
     return StampDraft(os.urandom(16), now_ms)
 
