@@ -39,6 +39,7 @@ class Risk(StrEnum):
     OTHER_REGISTER = "other-register"
     UNEQUAL_REGISTERS = "unequal-registers"
     NO_CALENDAR = "no-calendar"
+    DEFAULT_CALENDAR = "default-calendar"
 
     DROPPED_ITEM = "dropped-item"
     PERCENT_PRICE = "percent-price"

@@ -175,7 +175,8 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     with accept_risk("dropped-item"):  # The new roles drop one.
         ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
     ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
-    ledger.market.set_book(venue="broker-8", symbol="BOND", security=BOND, money=CASH, tick="1", lot=1).check()
+    book = {"venue": "broker-8", "symbol": "BOND", "security": BOND, "money": CASH}
+    ledger.market.set_book(**book, tick="1", lot=1, timetable="").check()
     order = ledger.sell("broker-1", "BOND", 5, price="100").check().made
     ledger.buy("broker-2", "BOND", 2, price="100").check()
     day = datetime.now(UTC).date() + timedelta(days=100)

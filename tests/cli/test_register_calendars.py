@@ -111,7 +111,7 @@ def test_a_books_timetable_is_in_local_time(cluster, p2pledger, tmp_path):
     book = f'security = "{SHARE}", money = "{CASH}", tick = 0.01, lot = 1'
     (file := tmp_path / "venues.toml").write_text(
         '[venues.Harbour]\nsponsor = "CSDC"\nlei = "99990000000000000184"\ncountry = "AU"\n'
-        f"books.PLAIN = {{ {book} }}\n"
+        f"books.PLAIN = {{ {book}, timetable = [] }}\n"
         f'books.TIMED = {{ {book}, timetable = ["10:00 continuous", "16:00 closed"] }}\n'
     )
     applied = p2pledger("market", "venue", "apply", file, "-d", cluster.directory)
@@ -218,3 +218,38 @@ def test_the_raw_command_for_a_contract_can_accept_utc_days(cluster, p2pledger):
     command = "tx", "raw", "agree-contract", "--by", "broker-1", "--other", "broker-2", "--terms", terms
     assert "--accept-risk no-calendar" in " ".join(p2pledger(*command, "-d", cluster.directory).talk.split())
     assert p2pledger(*command, "--accept-risk", "no-calendar", "-d", cluster.directory).code == 0
+
+
+def test_a_new_book_states_whether_it_closes_by_itself(cluster, p2pledger, tmp_path):
+    market, book = cluster.ledger().market, {"venue": "VENUE-A", "symbol": "SHARE"}
+    terms = {"security": SHARE, "money": CASH, "tick": "0.01", "lot": 1}
+    market.set_venue(by="CSDC", asset=SHARE, venue="VENUE-A", on=True).check()
+    with pytest.raises(InvalidInput, match="field timetable is missing"):
+        market.set_book(**book, **terms)
+    (file := tmp_path / "venues.toml").write_text(
+        f'venues.VENUE-A.books.SHARE = {{ security = "{SHARE}", money = "{CASH}", tick = 0.01, lot = 1 }}'
+    )
+    refused = p2pledger("market", "venue", "apply", file, "-d", cluster.directory)
+    assert (refused.code, "day orders would not end" in " ".join((refused.talk + refused.data).split())) == (2, True)
+
+    market.set_book(**book, **terms, timetable="").check()
+    market.set_book(**book, tick="0.05").check()
+
+
+def test_a_further_calendar_does_not_replace_the_default(cluster, p2pledger, tmp_path):
+    ledger, terms = cluster.ledger(), {"utc_offset": "+00:00", "weekend": "", **HOURS}
+    with pytest.raises(InvalidInput, match="AUCTIONS would replace EAST"):
+        ledger.market.set_calendar(by="CSDC", name="AUCTIONS", **terms)
+    lines = "".join(f'{name} = "{value}"\n' for name, value in terms.items())
+    (file := tmp_path / "venues.toml").write_text(f'[calendars.AUCTIONS]\nby = "CSDC"\n{lines}[venues.VENUE-A]')
+    refused = p2pledger("market", "venue", "apply", file, "-d", cluster.directory)
+    assert (refused.code, "would replace EAST" in refused.talk + refused.data) == (2, True)
+    for by, name in ("CSDC", "EAST"), ("CSDC", "LATE"), ("CCDC", "BONDS"), ("VENUE-A", "A2"), ("VENUE-A", "A1"):
+        ledger.market.set_calendar(by=by, name=name, **terms | {"weekend": "sat,sun"}).check()
+    assert ledger.operation("announce_action", **DIVIDEND).calendar == "EAST"
+
+    words = "market calendar set --by CSDC --name AUCTIONS --zone UTC --late move --opening-time 08:00"
+    command = *words.split(), "--settlement-time", "12:00", "--cut-off-time", "17:00", "-d", cluster.directory
+    assert "--accept-risk default-calendar" in " ".join(p2pledger(*command).talk.split())
+    assert p2pledger(*command, "--accept-risk", "default-calendar").code == 0
+    assert ledger.operation("announce_action", **DIVIDEND).calendar == "AUCTIONS"

@@ -18,6 +18,7 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.checks.conventions import require_unit_quotes
 from p2pledger.client.api.preparing.amendments import describe_dropped_items
+from p2pledger.client.api.preparing.register_calendars import describe_new_default
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
@@ -228,6 +229,8 @@ class Plan:
             raise BadCell("by", f"{owner} is not a depository, operator or venue")
         if change and present is not None and present.owner != by:
             raise BadCell("by", f"only its keeper {market.name(present.owner)} may change it: {change}")
+        if risk := describe_new_default(wanted, market.keepers.values(), market.calendars.values()):
+            raise BadCell("", f"{risk}. Rename it, or first create it with 'p2pledger market calendar set'")
         self._makes[name] = self._add("", Kind.CALENDAR, name, change, self._guarded(wanted, terms), by)
         self._tables[Table.CALENDARS].setdefault(calendar_key(name), replace(NO_CALENDAR, owner=by, name=name).encode())
 
@@ -271,6 +274,11 @@ class Plan:
                         raise BadCell("calendar", 'name the calendar of the timetable, or give "" for UTC days')
                 if "quoted_per" not in fields and (not terms or wanted.quoted_per != present[symbol].quoted_per):
                     await require_unit_quotes(self._client, wanted.security)
+                has_days = self._file.calendars or self._market.register_calendar(wanted.security).name
+                if has_days and not terms and "timetable" not in fields:
+                    raise BadCell(
+                        "timetable", "it is missing, so day orders would not end. Give [] to close it by hand"
+                    )
                 if wanted.calendar not in self._bad_calendars:
                     books = Books(TableReader(self._tables))
                     wanted, change = book_change(books, wanted, present.get(symbol), self._names)

@@ -75,15 +75,15 @@ def test_repos_are_loans_with_their_collateral(cluster: Cluster, market: Market,
 
 def test_a_split_trade_counts_once_and_has_one_trail(cluster: Cluster, market: Market, tmp_path: Path) -> None:
     ledger = cluster.ledger()
-    trade(cluster, market, "BOTH", "broker-3", "broker-4", 1_000_001, mode="both", central_counterparty="CCDC")
+    trade(cluster, market, "FULL", "broker-3", "broker-4", 1_000_001, mode="both", central_counterparty="CCDC")
     for cycle in (1, 2):
-        ledger.market.close_cycle(market="BOTH", cycle=cycle).check()
+        ledger.market.close_cycle(market="FULL", cycle=cycle).check()
         ledger.transfer("broker-8", "broker-3", BOND, 1).check()
         catch_up(cluster)
-    lines = [line for line in market.lines("report", "feed", of="reference venue seller buyer") if line[0] == "BOTH"]
-    assert lines == [("BOTH", "VENUE-A", "broker-3", "broker-4")]
+    lines = [line for line in market.lines("report", "feed", of="reference venue seller buyer") if line[0] == "FULL"]
+    assert lines == [("FULL", "VENUE-A", "broker-3", "broker-4")]
     sides = market.lines("report", "feed", "--party", "CCDC", of="seller buyer")
     assert sorted(sides) == [("CCDC", "broker-4"), ("broker-3", "CCDC")]
-    steps = market.lines("audit", "trail", "BOTH", "--proof", tmp_path / "p")
+    steps = market.lines("audit", "trail", "FULL", "--proof", tmp_path / "p")
     assert len({each["of"] for step in steps for each in step["changes"] if each["record"] == "instruction"}) == 3
     assert market.lines("audit", "trail", "broker-3", "--proof", tmp_path / "p")

@@ -65,7 +65,8 @@ def story(tmp_path_factory) -> Iterator[tuple[Market, list[pfmi.Disclosure]]]:
             ("XCASH", "cash"),
         ):
             hours = "--opening-time 00:00 --cut-off-time 24:00 --settlement-time 16:00"
-            run(f"market calendar set --by CSDC --name {name} --zone UTC --weekend '' {hours} --late move")
+            risk = "--accept-risk default-calendar"
+            run(f"market calendar set --by CSDC --name {name} --zone UTC --weekend '' {hours} --late move {risk}")
             run(f"netting set --by CSDC --market {name} --money {CASH} --mode {terms}")
         run(f"asset link agree --source CSDC --target CCDC --instrument {BOND[:12]} --limit 1250")
         yield market, [first, second, disclosure(since=second.height)]

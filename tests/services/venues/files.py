@@ -16,7 +16,7 @@ DEFAULTS = f"""
 sponsor = "CSDC"
 country = "CN"
 members = ["broker-1", "broker-2"]
-terms = {{ money = "CNY", tick = 0.01, lot = 100, members_only = true }}
+terms = {{ money = "CNY", tick = 0.01, lot = 100, members_only = true, timetable = [] }}
 books.SMPL = {{ security = "{SHARE}", reference_price = 20, price_limit = "10%" }}
 """
 

@@ -146,8 +146,8 @@ def test_a_list_loses_items_only_when_pruned(cluster, tmp_path):
 
 @pytest.mark.slow
 def test_a_calendar_of_a_zone_is_unchanged_after_its_clocks_have_changed(cluster, tmp_path):
-    text = CALENDAR.replace("XBER", "XFRA") + "[venues.VENUE-A]"
-    assert changes(run(tmp_path, text, cluster.directory)) == [("calendar", "XFRA", "done", "create")]
+    text = CALENDAR.replace("XBER", "XZON") + "[venues.VENUE-A]"
+    assert changes(run(tmp_path, text, cluster.directory)) == [("calendar", "XZON", "done", "create")]
     cluster.advance(timedelta(days=250))
     assert changes(run(tmp_path, text, cluster.directory)) == []
     [(_, _, status, change)] = changes(run(tmp_path, text.replace("Berlin", "London"), cluster.directory))

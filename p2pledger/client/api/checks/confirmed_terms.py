@@ -26,7 +26,15 @@ ANNOUNCING: Final = frozenset(
     }
 )
 DATED: Final = frozenset(
-    {"AgreeContract", "AgreeRepoTerms", "AnnounceAction", "AnnounceReorganisation", "CallVote", "ServiceBond"}
+    {
+        "AgreeContract",
+        "AgreeRepoTerms",
+        "AnnounceAction",
+        "AnnounceReorganisation",
+        "CallVote",
+        "ServiceBond",
+        "SetCalendar",
+    }
 )
 _WITH_CONVENTIONS: Final = frozenset({"AgreeRepoTerms", "SetBook"})
 BIDDING: Final = frozenset({"EnterTradingOrder", "PlaceOffer", "SendQuote"})

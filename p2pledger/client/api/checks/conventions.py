@@ -1,6 +1,7 @@
 """Refuses an operation that omits a term whose default would be wrong in its market.
 
-These are the day count of a repo agreement, and the unit in which the order book of a bond quotes its prices.
+These are the day count of a repo agreement, the unit in which the order book of a bond quotes its prices, and the
+hours of a book.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.matching import DefaultCalendar
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -38,9 +40,19 @@ async def require_conventions(
                 why = f"interest in {currency} may count a year as 360 days or as 365"
                 hint = "Give the day count, such as --year-days 360 for euros and dollars"
                 raise InvalidInput("field year_days is missing", why=why, hint=hint, code="missing_field")
-        elif isinstance(operation, SetBook) and fields.get("quoted_per") is None:
-            if not await has_record(client, operation):
+        elif isinstance(operation, SetBook) and not await has_record(client, operation):
+            if fields.get("quoted_per") is None:
                 await require_unit_quotes(client, operation.security)
+            if fields.get("timetable") is None:
+                await _require_timetable(client, operation.security)
+
+
+async def _require_timetable(client: Client, security: bytes) -> None:
+    """Raise InvalidInput ``missing_field`` for a new book that states no hours, in a market that has days."""
+    if calendar := (await client.view(DefaultCalendar, "default_calendar", security)).statement.name:
+        why = f"the book would not close by itself, so its day orders would outlast the days of calendar {calendar}"
+        hint = "Give one such as '09:00 continuous, 17:00 closed', or an empty one ('') if you close the book yourself"
+        raise InvalidInput("field timetable is missing", why=why, hint=hint, code="missing_field")
 
 
 async def require_unit_quotes(client: Client, security: bytes) -> None:

@@ -5,18 +5,20 @@ With UTC days, a record date would end during a local trading day, and a repo's 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from p2pledger.client.api.preparing.amendments import fetch_all_terms
+from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.actions import AnnounceAction, ServiceBond
 from p2pledger.primitives.market.ballots import CallVote
+from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.repos import AgreeRepoTerms
@@ -27,6 +29,7 @@ from p2pledger.primitives.schema.amendments import key_of
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.market.conditions.calendars import CalendarRow
     from p2pledger.primitives.schema.schemas import Operation
 
 _Dated: TypeAlias = AnnounceAction | AnnounceReorganisation | CallVote | AgreeRepoTerms
@@ -49,6 +52,8 @@ async def with_register_calendars(
     for at, (operation, fields) in enumerate(zip(operations, written, strict=True)):
         if isinstance(operation, AgreeContract | ServiceBond):
             await confirm_contract_calendar(client, operation)
+        if isinstance(operation, SetCalendar):
+            await _confirm_new_calendar(client, operation)
         if not isinstance(operation, _Dated):
             continue
         subject = operation.id if isinstance(operation, AgreeRepoTerms) else _assets(operation)[0][:_INSTRUMENT_BYTES]
@@ -77,6 +82,28 @@ async def confirm_contract_calendar(client: Queries, contract: AgreeContract | S
     if name := await _fetch_calendar(client, [asset]):
         risk = f"the terms name no calendar of the ledger, so {effect} at midnight UTC"
         confirm_risk(Risk.NO_CALENDAR, risk, f'Name the register\'s calendar in the terms: "calendar": "{name}"')
+
+
+async def _confirm_new_calendar(client: Client, calendar: SetCalendar) -> None:
+    from p2pledger.engine.ledger.tables import Register
+    from p2pledger.market.conditions.calendars import CalendarRow
+
+    registers, calendars = [(await rows_of_kind(client, kind.table)).values() for kind in (Register, CalendarRow)]
+    keepers = [Register.decode(row).depository for row in registers]
+    if risk := describe_new_default(calendar, keepers, map(CalendarRow.decode, calendars)):
+        confirm_risk(Risk.DEFAULT_CALENDAR, risk, "Give it a name that comes later in the alphabet")
+
+
+def describe_new_default(calendar: SetCalendar, keepers: Container[bytes], present: Iterable[CalendarRow]) -> str:
+    """Say which calendar a new one would replace as the default of its owner's registers; empty if none.
+
+    The default is the keeper's first calendar by name. Another one would move new trades to other hours and another
+    netting market, and a waiting side would no longer match its counterpart.
+    """
+    default = min((row.name for row in present if row.owner == calendar.by), default="")
+    if calendar.by not in keepers or calendar.name >= default:
+        return ""
+    return f"{calendar.name} would replace {default} as the calendar of all new business that names none"
 
 
 def _read_terms(encoded: bytes) -> dict[object, object]:
