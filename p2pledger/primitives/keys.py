@@ -6,14 +6,10 @@ Checking many signatures is the core's work (``core.verify_batch``); ``verify`` 
 from __future__ import annotations
 
 import re
-from collections.abc import Set
 from dataclasses import field
-from functools import reduce
 from hashlib import sha256
 
-from nacl import exceptions
 from nacl.bindings import (
-    crypto_core_ed25519_add,
     crypto_core_ed25519_is_valid_point,
     crypto_sign,
     crypto_sign_keypair,
@@ -45,18 +41,6 @@ def parse_public_key(text: str) -> bytes:
         why = "it is no Ed25519 key, or its check digits do not match"
         raise InvalidInput(f"key {text} is mistyped", why=why, hint=hint, code="bad_key")
     return key
-
-
-def has_valid_sum(keys: Set[bytes]) -> bool:
-    """Test many public keys for typing errors at once, at a fraction of the cost of ``parse_public_key``.
-
-    An addition refuses bytes that are not on the curve, and a point outside the prime-order subgroup takes the sum
-    outside too. So one wrong key is found as if it were tested alone. Two can cancel out, with a probability of 1 in 7.
-    """
-    try:
-        return not keys or crypto_core_ed25519_is_valid_point(reduce(crypto_core_ed25519_add, keys))
-    except exceptions.RuntimeError:
-        return False
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 from enum import IntEnum
+from functools import lru_cache
 from typing import Final
 from unicodedata import normalize
 
@@ -13,6 +14,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import ACCOUNT_TAG, KEY_ACCOUNT_TAG, OBJECT_TAG, STAKE_TAG, tagged_hash
 
 MAX_PARTY_NAME_BYTES: Final = 200
+_MAX_CACHED_ISINS: Final = 4_096
+_ASSET_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
 _INSTRUMENT_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}")
 _REGISTER_PATTERN: Final = re.compile(r"[A-Z0-9]{1,4}")
 _ISIN_PATTERN: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
@@ -53,13 +56,16 @@ def asset_text(asset: bytes) -> str:
     """Return an asset's name, such as ``CNY@ICBC``, or hexadecimal digits if the bytes are not a valid name."""
     instrument, register = asset[:12].rstrip(b"\0"), asset[12:].rstrip(b"\0")
     text = f"{instrument.decode('ascii', 'replace')}@{register.decode('ascii', 'replace')}"
-    return text if re.fullmatch(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}", text) else asset.hex()
+    return text if _ASSET_PATTERN.fullmatch(text) else asset.hex()
 
 
 def is_valid_isin(instrument: str) -> bool:
     """Check an ISIN (ISO 6166): two letters, nine letters or digits, and a Luhn check digit."""
-    if not _ISIN_PATTERN.fullmatch(instrument):
-        return False
+    return _ISIN_PATTERN.fullmatch(instrument) is not None and _has_check_digit(instrument)
+
+
+@lru_cache(_MAX_CACHED_ISINS)
+def _has_check_digit(instrument: str) -> bool:
     digits = "".join(str(int(character, 36)) for character in instrument)
     total = 0
     for position, digit in enumerate(reversed(digits)):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -12,48 +11,29 @@ from functools import partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
-from p2pledger.client.api.checks.hash_locks import confirm_claims, require_deliverable
-from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.features.wallets import TradeTerms, Wallet, WalletFactory, settle_local_sides
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.preparing.amendments import build_amendment
-from p2pledger.client.api.preparing.expected_terms import with_expected_terms
+from p2pledger.client.api.preparing.calls import Group, Preparer
 from p2pledger.client.api.preparing.expiry import FIELDS_WITH_DURATIONS, with_expiry
-from p2pledger.client.api.preparing.fast_path import (
-    FastPath,
-    PlainCall,
-    PreparedCall,
-    account_fields,
-    is_eligible,
-    named_signers,
-)
+from p2pledger.client.api.preparing.mentions import Mentions, PlainCall
 from p2pledger.client.api.preparing.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.preparing.own_sides import (
-    WITH_MARKET_DEFAULTS,
-    SideDefaults,
-    names_booking,
-    parse_with_defaults,
     require_no_rival_side,
 )
 from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
-from p2pledger.client.api.preparing.places import require_one_place
-from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.preparing.references import (
     TYPED_ARGUMENTS,
-    expand_references,
-    lookup_plan,
     names_with_accounts,
     resolve_retired_record,
 )
 from p2pledger.client.api.preparing.resolver import Resolver
+from p2pledger.client.api.preparing.signers import fetch_required_signers
 from p2pledger.client.api.reading.customers import fetch_units_at_brokers
 from p2pledger.client.api.reading.frozen import fetch_frozen
 from p2pledger.client.api.reading.queries import Queries
-from p2pledger.client.api.reading.shared_reads import ReadAhead, ReadRequest
-from p2pledger.client.api.sending.deliveries import FEE_QUERY, TransactionIntent
+from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.client.api.sending.idempotency import (
     content_digest,
     find_first_of_call,
@@ -70,25 +50,20 @@ from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.failover import read_with_retry
-from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import encode
 from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.parser import parse_operation, try_parse_operation
-from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of, number_text, parse_amount
 from p2pledger.primitives.text.display import html_table
-from p2pledger.primitives.text.typed_text import ignore_note
 
 if TYPE_CHECKING:
     from p2pledger.client.api.drafting.drafts import Draft
@@ -128,7 +103,7 @@ class LedgerBase:
             client.signing_clock.ahead_ms = ahead_ms
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files)
-        self._fast_path = FastPath(client, self._resolver)
+        self._preparer = Preparer(client, self._resolver)
         self._conflict_batcher = Batcher(client, partial(find_conflicts, client), max_items=4_096, max_in_flight=1)
 
     async def __aenter__(self) -> Self:
@@ -285,11 +260,10 @@ class LedgerBase:
     async def _execute(
         self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]], once: str, timeout_s: float
     ) -> Outcome:
-        with ReadAhead(self.client) as guesses:
-            intent = await self._prepare_intent(operations, once, timeout_s, guesses=guesses)
-            if once:
-                await self._require_not_requested([intent], timeout_s)
-            await self.client.execute_intents([intent], timeout_s)
+        intent = await self._prepare_intent(operations, once, timeout_s)
+        if once:
+            await self._require_not_requested([intent], timeout_s)
+        await self.client.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
         return intent.outcome
 
@@ -298,29 +272,29 @@ class LedgerBase:
         operations: Sequence[tuple[str, Mapping[str, FieldInput]]],
         once: str,
         timeout_s: float,
-        known_keys: dict[bytes, list[Keypair]] | None = None,
-        guesses: list[ReadRequest] | None = None,
-        prepared: PreparedCall | None = None,
+        item: tuple[Mentions, Group] | None = None,
     ) -> TransactionIntent:
-        """Resolve a call's names, and find its payer and keys, unless a bulk call has ``prepared`` it.
+        """Resolve a call's names, and find its payer and keys.
 
-        A single call passes ``guesses``. It gets the queries that the call will probably need, to share one request.
+        A bulk call passes ``item``: the call and its group. It retries after a lost session itself.
         """
         operations = list(operations or ())
-        plain: PlainCall = () if prepared else self._normalise_operations(operations)
+        plain = item[0].call if item else self._normalise_operations(operations)
         request = _digest_as_written(operations) if once else b""
         earlier = self.client.find_signed(once) if once else None
         if earlier and earlier.request == request:
             return TransactionIntent((), bytes(32), (), once, b"", request, earlier=earlier)
-        if prepared is None:
-            prepare = partial(self._prepare_plain, plain, earlier is not None, known_keys, guesses)
-            try:
-                prepared = await read_with_retry([self.client], prepare, timeout_s)
-            except InvalidInput:
-                by = plain[0][1].get("source" if plain[0][0] == "transfer" else "by", "")
-                if once and (first := await self._find_first(once, request_digest(operations), by, timeout_s)):
-                    return TransactionIntent((), bytes(32), (), once, request, request, first)
-                raise
+        try:
+            prepare = partial(self._preparer.prepare, is_signed=earlier is not None)
+            if item:
+                prepared = await prepare(*item)
+            else:
+                prepared = await read_with_retry([self.client], partial(prepare, Mentions(plain)), timeout_s)
+        except InvalidInput:
+            by = plain[0][1].get("source" if plain[0][0] == "transfer" else "by", "")
+            if once and (first := await self._find_first(once, request_digest(operations), by, timeout_s)):
+                return TransactionIntent((), bytes(32), (), once, request, request, first)
+            raise
         digest = digest_of(prepared.operations) if once else b""
         if earlier:
             return TransactionIntent((), bytes(32), (), once, digest, request, earlier=earlier)
@@ -373,40 +347,6 @@ class LedgerBase:
         require_not_held(once, await self._read_with_retry(partial(fetch_key_holder, self.client, account, once)))
         return next(iter(outcomes), None)
 
-    async def _prepare_plain(
-        self,
-        plain: PlainCall,
-        is_signed: bool,
-        known_keys: dict[bytes, list[Keypair]] | None,
-        guesses: list[ReadRequest] | None,
-    ) -> PreparedCall:
-        if guesses is not None:
-            if is_eligible(plain) and (prepared := await self._fast_path.prepare(plain)):
-                return prepared
-            guesses += FEE_QUERY, *self._resolver.predict_key_queries(_account_texts(plain, first_only=True))
-        return await self._prepare_alone(plain, is_signed, known_keys)
-
-    async def _prepare_alone(
-        self, plain: PlainCall, is_signed: bool, known_keys: dict[bytes, list[Keypair]] | None
-    ) -> PreparedCall:
-        """Prepare a call on the general path, which reads every notation and explains every error."""
-
-        async def prepare(names: Names) -> PreparedCall:
-            made = await self._build_in_order(plain, names, is_draft=False)
-            if is_signed:  # What it refers to may be gone since: nobody can say who signs it now.
-                return PreparedCall(made)
-            await confirm_upgrades(self.client, made)
-            await require_no_rival_side(self.client, made)
-            named = named_signers(made, self._resolver.understood_rules)
-            accounts = named or await _fetch_required_signers(self.client, made)
-            keypairs = await self._resolver.keys(accounts, names, known_keys)
-            await require_deliverable(self.client, made, keypairs)
-            await confirm_claims(self.client, made)
-            return PreparedCall(made, accounts, keypairs)
-
-        with allow_stale_while_preparing():
-            return await self._resolver.run(prepare, _account_texts(plain), to_sign=True)
-
     async def _resolve_account(self, who: str, names: Names) -> bytes:
         names = await self._read_with_retry(lambda: names_with_accounts(self.client, names, who))
         return bytes(parse_scalar(Account("account"), who, names))
@@ -439,8 +379,8 @@ class LedgerBase:
             plain, _ = with_offsets(name, plain, self._now_ms)
         return plain
 
-    async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
-        made = await self._resolver.run(partial(self._build_in_order, plain), _account_texts(plain))
+    async def _build_operations(self, plain: PlainCall) -> list[Operation]:
+        made = await self._resolver.run(partial(self._preparer.build, plain), Mentions(plain).accounts)
         await require_no_rival_side(self.client, made)
         return made
 
@@ -459,7 +399,7 @@ class LedgerBase:
         async def resolve_signers(names: Names) -> tuple[bytes, list[Keypair]]:
             accounts: tuple[bytes, ...] = (await self._resolve_account(payer, names),) if payer else ()
             if operations or not payer:
-                accounts += await _fetch_required_signers(self.client, operations, may_be_none=bool(payer))
+                accounts += await fetch_required_signers(self.client, operations, may_be_none=bool(payer))
             return accounts[0], await self._resolver.keys(accounts, names)
 
         return await self._read_with_retry(lambda: self._resolver.run(resolve_signers))
@@ -494,48 +434,6 @@ class LedgerBase:
         cache = PartyCache(self.client.genesis)
         await self._read_with_retry(lambda: cache.look_up(self.client, accounts))
         return {account: name for account in accounts if (name := cache.first_name_of(account))}
-
-    async def _build_in_order(self, plain: PlainCall, names: Names, *, is_draft: bool = True) -> list[Operation]:
-        """Build the operations of one transaction. An amendment builds on an earlier one of the same record."""
-        made: list[Operation] = []
-        for name, fields in plain:
-            if (kind := operation_kind(name)).amends:
-                given, known = await expand_references(self.client, names, name, fields)
-                made.append(await build_amendment(self.client, kind, given, known, os.urandom(16), earlier=made))
-                require_one_place(made[-1])
-            else:
-                made.append(await self._build_operation(name, fields, names))
-        made = await with_confirmed_terms(self.client, made, [fields for _, fields in plain])
-        made = await with_private_salts(self.client, made)
-        return await with_expected_terms(self.client, made, is_draft=is_draft)
-
-    async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
-        if names_booking(name, plain):
-            from p2pledger.client.api.preparing.affirming import build_affirmation
-
-            return await build_affirmation(self.client, names, plain)
-        plan, echo, salt = lookup_plan(name), ignore_note, os.urandom(16)
-        operation = try_parse_operation(name, plain, names, echo, salt) if plan.is_self_contained else None
-        if operation is None:
-            if "policy" in plain:  # Another process may have made or rotated a key since the last read.
-                names = replace(names, keys=self._resolver.read_key_files())
-            plain, names = await expand_references(self.client, names, name, plain, self._resolver.keypairs)
-            operation = try_parse_operation(name, plain, names, echo, salt) or parse_with_defaults(
-                name, plain, lambda fields: parse_operation(name, fields, replace(names, echo=echo), salt)
-            )
-        if plan.name in WITH_MARKET_DEFAULTS:
-            return await SideDefaults().apply(self.client, operation, plain)
-        if isinstance(operation, Open):
-            from p2pledger.client.api.checks.new_keys import (
-                confirm_no_former_key,
-                fetch_former_keys,
-                require_valid_keys,
-            )
-
-            require_valid_keys([operation])
-            former = await fetch_former_keys(self.client, names, [operation.opener])
-            confirm_no_former_key(dict(operation.policy.keys), former[operation.opener])
-        return operation
 
     @checks_arguments
     async def holdings(
@@ -642,16 +540,6 @@ def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, FieldInput]]
     return sha256(repr(written).encode(errors="replace")).digest()
 
 
-def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]], *, first_only: bool = False) -> list[str]:
-    """Return the texts in the account fields of operations, except those inside lists and records.
-
-    An operation's first account is usually its signer.
-    """
-    last = 1 if first_only else None
-    given = [fields.get(field) for name, fields in plain for field, _ in account_fields(name)[:last]]
-    return [text for text in given if isinstance(text, str) and text]
-
-
 def _expand_trades(
     operations: Sequence[tuple[str, Mapping[str, FieldInput]]],
 ) -> list[tuple[str, Mapping[str, FieldInput]]]:
@@ -701,7 +589,7 @@ async def build_draft(
     from p2pledger.client.api.drafting.draft_stamps import with_stamp
     from p2pledger.client.api.drafting.drafts import Draft
 
-    signers = await _fetch_required_signers(client, operations, may_be_none=bool(payer))
+    signers = await fetch_required_signers(client, operations, may_be_none=bool(payer))
     accounts = (payer, *signers) if payer else signers
     requested = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     local = {*names.keys.values(), *held_keys}
@@ -765,28 +653,5 @@ async def find_payer_and_keys(
     client: Client, operations: Sequence[Operation], keypairs: Iterable[Keypair], names: Names
 ) -> tuple[bytes, list[Keypair]]:
     """Return the fee payer and the required keys. Raises InvalidInput ``no_key`` if one is missing."""
-    accounts = await _fetch_required_signers(client, operations)
+    accounts = await fetch_required_signers(client, operations)
     return accounts[0], await keys_for(client, accounts, keypairs, names)
-
-
-async def _fetch_required_signers(
-    client: Client, operations: Sequence[Operation], *, may_be_none: bool = False
-) -> tuple[bytes, ...]:
-    """Return the accounts that must sign in the current state."""
-    accounts = (await client.signers([encode(operation.values()) for operation in operations])).statement.accounts
-    if not accounts and not may_be_none:
-        raise no_signers_error(operations)
-    return tuple(accounts)
-
-
-def no_signers_error(operations: Sequence[Operation] = ()) -> InvalidInput:
-    """Return the error for operations of which no signer is known."""
-    from p2pledger.primitives.market.escrow import FulfilEscrow
-
-    if operations and all(isinstance(each, FulfilEscrow) for each in operations):
-        hint = "As 'signers', name the escrow's signers who sign. If the escrow has none, name any account of yours"
-        return InvalidInput("no signer is given for fulfilling the escrow", hint=hint, code="no_signers")
-    hint = "Check the operation's identifiers and assets"
-    if len(operations) == 1 and (grant := getattr(operations[0], "grant", "")):
-        return InvalidInput(f"the share class has no grant {grant}", hint=hint, code="no_signers")
-    return InvalidInput("the operation refers to a record that does not exist", hint=hint, code="no_signers")

@@ -113,11 +113,14 @@ class NodeQueries(Failover):
         self.check_loop()
         answer = await self._read(kind, arguments)
         if answer.code:
-            error = request_error(kind, answer.code, answer.result)
-            if error.code == "not_entitled" and self._has_left_own_node:
-                error.hint = "Your own node, where you read everything, has not answered. See: p2pledger node status"
-            raise error
+            raise self._refusal_error(kind, answer.code, answer.result)
         return answer.result
+
+    def _refusal_error(self, kind: str, code: str, result: tuple[Value, ...]) -> RequestFailed:
+        error = request_error(kind, code, result)
+        if error.code == "not_entitled" and self._has_left_own_node:
+            error.hint = "Your own node, where you read everything, has not answered. See: p2pledger node status"
+        return error
 
     async def _query_and_decode(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
         """Send a query by name, and decode its answer as the given type."""

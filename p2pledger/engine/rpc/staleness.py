@@ -8,8 +8,8 @@ if marks:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Final
 
@@ -82,17 +82,32 @@ def accept_stale(mark: Staleness) -> None:
     note(mark)
 
 
-@contextmanager
-def allow_stale_while_preparing() -> Iterator[None]:
+def watch_staleness() -> AbstractContextManager[Sequence[Staleness]]:
+    """Return a block that lists the marks of its stale answers, and allows those only if the enclosing block does."""
+    outer = _stale_handler.get()
+    return allow_stale(outer) if outer else nullcontext(())
+
+
+def allow_stale_while_preparing() -> AbstractContextManager[None]:
     """Allow stale reads while a transaction is prepared, since the ledger validates it anyway.
 
     An error such as an unknown account must not come from a stale state, however, and becomes ``StaleAnswer``.
     """
-    outer = _stale_handler.get()
-    with allow_stale(outer) as marks:
-        try:
-            yield
-        except InvalidInput as error:
-            if marks and outer is None:
-                raise StaleAnswer(marks[-1]) from error
-            raise
+
+    return _PreparingBlock()
+
+
+class _PreparingBlock:
+    __slots__ = ("_mark", "_token")
+
+    def __enter__(self) -> None:
+        self._mark: Staleness | None = None
+        self._token = _stale_handler.set(_stale_handler.get() or self._record)
+
+    def _record(self, mark: Staleness) -> None:
+        self._mark = mark
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        _stale_handler.reset(self._token)
+        if self._mark is not None and isinstance(error, InvalidInput):
+            raise StaleAnswer(self._mark) from error

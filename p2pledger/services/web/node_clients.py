@@ -11,7 +11,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.api.drafting.draft_stamps import are_calls_of_one, with_stamp
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.preparing.fast_path import PlainCall
+from p2pledger.client.api.preparing.mentions import PlainCall
 from p2pledger.client.api.preparing.own_sides import has_entries
 from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.sending.outbox import OutboxEntry
@@ -82,9 +82,9 @@ class Drafter(Ledger):
         for at, (name, fields) in enumerate(plain):
             if may_read and operation_kind(name) is Instruct and has_entries(fields):
                 salted = {**fields, "salt": "00" * 16}  # With a salt, nothing is looked up.
-                if not await may_read(cast("Instruct", await self._build_operation(name, salted, names)).by):
+                if not await may_read(cast("Instruct", await self._preparer.build_operation(name, salted, names)).by):
                     calls[at] = name, salted
                     hidden.add(at)
-        made = await self._build_in_order(calls, names)
+        made = await self._preparer.build(calls, names)
         derived = [with_derived_salt(each) if at in hidden else each for at, each in enumerate(made)]
         return await with_private_salts(self.client, derived)

@@ -57,12 +57,11 @@ def test_breaks_are_corrected_and_files_enter_once(firms, p2pledger):
 
 
 @pytest.mark.slow
-def test_a_call_needs_only_the_terms_to_match_an_imported_side(firms, monkeypatch):
+def test_a_call_needs_only_the_terms_to_match_an_imported_side(firms):
     firms.load(SELLER, "1,7,70", "2,3,33").check()
     with sync.connect(firms.homes[BUYER]) as ledger:
         legs = [[SELLER, BUYER, BOND, "7"], [BUYER, SELLER, "CNY@ICBC", "70"]]
         days = {"trade_day": str(TODAY), "settle_day": str(TODAY + timedelta(2))}
-        monkeypatch.setattr(ledger.inner, "_prepare_alone", None)  # Bulk calls need the fast path.
         ledger.market.instruct(by=BUYER, counterparty=SELLER, own_reference="2", legs=legs, **days).check()
     assert firms.delivered() == 7
     [problem] = firms.load(SELLER, "2,3,34", own_side=False).problems

@@ -15,7 +15,7 @@ out, and from rules version 10 on the ledger knows those that a party has remove
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -28,12 +28,10 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.signers.retired import current_path
 from p2pledger.primitives.chain.transactions import Open, SetPolicy
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.keys import has_valid_sum, parse_public_key
+from p2pledger.primitives.keys import parse_public_key
 from p2pledger.primitives.notation.parser import parse_field
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import FormerKeys
-from p2pledger.primitives.responses.packing import unpack
-from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.schema.fields import Account, SigningPolicy
 from p2pledger.primitives.schema.schemas import operation_name
 
@@ -76,7 +74,7 @@ async def with_checked_policy(
         )
     kept = dict(before.keys) if before else {}
     new = dict(policy.keys).keys() - kept.keys()
-    confirm_no_former_key(new, (await fetch_former_keys(client, names, [account]))[account])
+    await _confirm_no_former_key(client, names, account, new)
     if operation in _RECOVERIES:
         await _confirm_recovery(client, account, policy)
     is_own_change = operation == operation_name(SetPolicy)
@@ -103,15 +101,15 @@ async def with_checked_policy(
     return {**fields, "policy": text if has_version else f"{text} version {before.version + 1}"}
 
 
-def require_valid_keys(operations: Iterable[Open]) -> None:
-    """Raise InvalidInput ``bad_key`` for a key of a new account that is certainly mistyped.
+async def confirm_first_keys(client: Client, names: Names, opening: Open) -> None:
+    """Raise InvalidInput ``bad_key`` or ``risk_not_accepted`` for a new account's key that is mistyped or rotated out.
 
     Such an account cannot sign its registration, but a transfer can still reach it, and would be lost.
     """
-    keys = {key for each in operations for key, _ in each.policy.keys}
-    if not has_valid_sum(keys):
-        for key in sorted(keys):
-            parse_public_key(key.hex())
+    keys = dict(opening.policy.keys)
+    for key in sorted(keys):
+        parse_public_key(key.hex())
+    await _confirm_no_former_key(client, names, opening.opener, keys)
 
 
 def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
@@ -125,27 +123,21 @@ def _find_unchecked_keys(written: str, known: Collection[bytes]) -> list[bytes]:
     return unchecked
 
 
-async def fetch_former_keys(client: Client, names: Names, accounts: Collection[bytes]) -> dict[bytes, dict[bytes, str]]:
-    """Return for each account the keys that it should not get again, each with the reason. It takes one request."""
+async def _confirm_no_former_key(client: Client, names: Names, account: bytes, keys: Collection[bytes]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for a key that an account should not get again."""
+    files = {name: key for name, key in names.keys.items() if key in keys}
     # ``load_keys`` lists a key that a rotation has replaced under the name of its file.
-    retired = {name: key for name, key in names.keys.items() if current_path(Path(name)) != Path(name)}
-    current = {key for name, key in names.keys.items() if name not in retired}
-    found = {each: {key: name for name, key in retired.items() if key not in current} for each in accounts}
-    if await client.signing_clock.is_in_force(Gate.FORMER_KEYS):
-        requested = [each for each in found if each]
-        answers = await client.read_shared(ViewAnswer, [("view", ("former_keys", (each,))) for each in requested])
-        for account, answer in zip(requested, answers, strict=True):
-            if not isinstance(answer, RequestFailed):
-                for key in unpack(FormerKeys, answer.statement).keys:
-                    found[account].setdefault(key, f"the party has removed key {key.hex()[:16]}")
-            elif answer.code not in ("not_entitled", "unknown_account"):
-                raise answer
-    return found
-
-
-def confirm_no_former_key(keys: Iterable[bytes], former: Mapping[bytes, str]) -> None:
-    """Raise InvalidInput ``risk_not_accepted`` for a key that ``fetch_former_keys`` has listed."""
-    for key in sorted(former.keys() & keys):
+    current = {key for name, key in files.items() if current_path(Path(name)) == Path(name)}
+    former = {key: name for name, key in files.items() if key not in current}
+    if account and await client.signing_clock.is_in_force(Gate.FORMER_KEYS):
+        try:
+            removed = (await client.view(FormerKeys, "former_keys", account)).statement.keys
+        except RequestFailed as error:
+            if error.code not in ("not_entitled", "unknown_account"):
+                raise
+            removed = ()
+        former = {key: f"the party has removed key {key.hex()[:16]}" for key in removed if key in keys} | former
+    for key in sorted(former):
         risk = f"the policy would put a rotated key back in force: {former[key]}"
         confirm_risk(
             Risk.FORMER_KEY, risk, "Use the owner's present card, since a card from before the rotation has the old key"

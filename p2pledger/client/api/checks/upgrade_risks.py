@@ -42,6 +42,8 @@ _log: Final = logging.getLogger("p2pledger")
 
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for the risks of these operations, or log those that are accepted."""
+    if UPGRADE_OPERATIONS.isdisjoint([type(each).__name__ for each in operations]):
+        return
     halts = await upgrade_risks(client, operations, _log.warning)
     confirm_risks({Risk.HALT: halts, **await find_proposal_risks(client, operations)}, "Remove the cause")
 

@@ -26,11 +26,12 @@ from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescr
 from p2pledger.client.api.drafting.draft_stamps import require_usable, with_request_key
 from p2pledger.client.api.drafting.drafts import Draft, format_columns
 from p2pledger.client.api.drafting.posted import PostedDrafts, deadline_ms
-from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, no_signers_error
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.preparing.amendments import require_separate_records
 from p2pledger.client.api.preparing.party_cache import run_with_display
 from p2pledger.client.api.preparing.references import resolve_identifier
+from p2pledger.client.api.preparing.signers import no_signers_error
 from p2pledger.client.api.reading.labels import names_with_labels
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.reading.signer_context import fetch_key_names, fetch_security_names

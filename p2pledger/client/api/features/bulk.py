@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
-from itertools import repeat
+from itertools import islice, repeat, takewhile
 from typing import Final, NamedTuple
 
 import trio
@@ -12,15 +12,16 @@ import trio
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.preparing.amendments import require_separate_records
-from p2pledger.client.api.preparing.fast_path import MAX_CALLS, Lookups, PlainCall, PreparedCall, is_eligible
+from p2pledger.client.api.preparing.calls import MAX_CALLS
+from p2pledger.client.api.preparing.mentions import Mentions
 from p2pledger.client.api.preparing.tables import CellInput, Table, read_columns
+from p2pledger.client.api.reading.shared_reads import ReadGroup
 from p2pledger.client.api.sending.deliveries import NotFinalInTime, TransactionIntent, idempotency_conflict_error
 from p2pledger.client.api.sending.submissions import TURNS_TO_SEND
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.keys import Keypair
 
 
 class _Groups(NamedTuple):
@@ -60,53 +61,57 @@ class BulkCalls(LedgerBase):
         self.client.check_loop()
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
             raise InvalidInput("items is not a list", hint="Give a list of (operation, fields)", code="bad_arguments")
-        given, prepared, firsts = list(items), dict[int, TransactionIntent](), dict[str, TransactionIntent]()
-        unpacked: dict[int, tuple[str, dict[str, FieldInput], str]] = {}
-        lookups = Lookups()
-        keys: dict[bytes, list[Keypair]] = {}
-
-        async def prepare_item(at: int, ready: PreparedCall | None = None) -> None:
-            try:
-                name, fields, once = unpacked.pop(at) if at in unpacked else _unpack_item(given[at])
-                intent = prepared[at] = await self._prepare_intent(
-                    [(name, fields)], once, timeout_s, keys, prepared=ready
-                )
-                intent.item = at
-                self.client.require_unused_key(once, intent.digest, intent.request)
-                intent.earlier = intent.earlier or await self.client.check_finished_key(intent)
+        given, intents, firsts = list(items), list[TransactionIntent](), dict[str, TransactionIntent]()
+        reads = ReadGroup(self.client)
+        for start in range(0, len(given), MAX_CALLS):
+            prepare = partial(self._prepare_items, given[start : start + MAX_CALLS], start, reads, timeout_s)
+            prepared, failure = await self._read_with_retry(prepare, timeout_s)
+            for intent in prepared:
+                once = intent.once
                 first = firsts.setdefault(once, intent) if once and not self.client.find_signed(once) else intent
                 if first.digest != intent.digest and first.request != intent.request:
-                    raise idempotency_conflict_error(once)
-            except InvalidInput as error:
-                error.where = f"item {at + 1}" + (f", {error.where}" if error.where else "")
-                raise
-
-        async def prepare_part(numbers: range) -> None:
-            calls: dict[int, PlainCall] = {}
-            for at in numbers:
-                try:
-                    name, fields, once = unpacked[at] = _unpack_item(given[at])
-                    plain = self._normalise_operations([(name, fields)])
-                    if is_eligible(plain) and not (once and self.client.find_signed(once)):
-                        calls[at] = plain
-                except InvalidInput:  # It is raised again below, unless an earlier item fails.
+                    failure = idempotency_conflict_error(once)
                     break
-            prepare_all = partial(self._fast_path.prepare_all, [*calls.values()], lookups)
-            ready = dict(zip(calls, await self._read_with_retry(prepare_all, timeout_s) if calls else (), strict=True))
-            if all(map(ready.get, numbers)):
-                for at in numbers:
-                    await prepare_item(at, ready[at])
-                await trio.lowlevel.checkpoint()
-            elif failure := await _run_concurrently(lambda at: prepare_item(at, ready.get(at)), numbers, MAX_CALLS):
+                intents.append(intent)
+            if failure:
+                failure.where = f"item {len(intents) + 1}" + (f", {failure.where}" if failure.where else "")
                 raise failure
+        require_separate_records((intent.operations for intent in intents), "item")
+        await self._require_not_requested(intents, timeout_s)
+        return await self._execute_each(len(given), lambda part: [intents[at] for at in part], _OF_ITEMS, timeout_s)
 
-        numbers = range(len(given))
-        await prepare_part(numbers[:1])  # It fills the caches for the others.
-        for start in numbers[1::MAX_CALLS]:
-            await prepare_part(numbers[start : start + MAX_CALLS])
-        require_separate_records((prepared[at].operations for at in numbers), "item")
-        await self._require_not_requested(prepared.values(), timeout_s)
-        return await self._execute_each(len(given), lambda part: [prepared[at] for at in part], _OF_ITEMS, timeout_s)
+    async def _prepare_items(
+        self, items: Sequence[object], start: int, reads: ReadGroup, timeout_s: float
+    ) -> tuple[list[TransactionIntent], P2PLedgerError | None]:
+        """Prepare the items from ``start`` on as one group. Return those before an invalid one, and its error."""
+        calls: list[tuple[str, dict[str, FieldInput], str]] = []
+        mentions: list[Mentions] = []
+        unreadable = None
+        try:
+            for item in items:
+                name, fields, once = _unpack_item(item)
+                mentions.append(Mentions(self._normalise_operations([(name, fields)])))
+                calls.append((name, fields, once))
+        except InvalidInput as error:
+            unreadable = error
+        new = [
+            x for x, (_, _, once) in zip(mentions, calls, strict=True) if not (once and self.client.find_signed(once))
+        ]
+        group, intents = await self._preparer.read_ahead(new, reads), dict[int, TransactionIntent]()
+
+        async def prepare_item(at: int) -> None:
+            name, fields, once = calls[at]
+            intent = await self._prepare_intent([(name, fields)], once, timeout_s, (mentions[at], group))
+            intent.item = start + at
+            if once:
+                self.client.require_unused_key(once, intent.digest, intent.request)
+                intent.earlier = intent.earlier or await self.client.check_finished_key(intent)
+            intents[at] = intent
+
+        failure = await _run_concurrently(prepare_item, range(len(calls)), MAX_CALLS) or unreadable
+        if failure and not isinstance(failure, InvalidInput):
+            raise failure
+        return [intents[at] for at in takewhile(intents.__contains__, range(len(calls)))], failure
 
     @checks_arguments
     async def enter_sides(self, table: Table, /, *, timeout_s: float = 60.0, **constants: CellInput) -> list[Outcome]:
@@ -180,18 +185,23 @@ def _unpack_item(item: object) -> tuple[str, dict[str, FieldInput], str]:
 async def _run_concurrently(
     work: Callable[[int], Awaitable[None]], numbers: range, tasks: int
 ) -> P2PLedgerError | None:
-    """Run ``work`` in several tasks. After an error, finish started items and return the lowest-numbered error."""
-    waiting, failures = iter(numbers), dict[int, P2PLedgerError]()
+    """Run ``work`` in up to ``tasks`` tasks. After an error, finish started items and return the lowest-numbered error.
+
+    A task starts two more, which find nothing left to do unless ``work`` waits.
+    """
+    waiting, failures, unstarted = iter(numbers), dict[int, P2PLedgerError](), iter(range(1, tasks))
 
     async def run_worker() -> None:
-        while not failures and (number := next(waiting, None)) is not None:
+        for count, number in enumerate(waiting):
+            if failures:
+                return
+            for _ in islice(unstarted, 0 if count else 2):
+                nursery.start_soon(run_worker)
             try:
                 await work(number)
             except P2PLedgerError as error:
                 failures[number] = error
-            await trio.lowlevel.checkpoint()
 
     async with trio.open_nursery() as nursery:
-        for _ in numbers[:tasks]:
-            nursery.start_soon(run_worker)
+        nursery.start_soon(run_worker)
     return failures[min(failures)] if failures else None

@@ -7,7 +7,7 @@ prefix of its identifier, or the own reference of an open order of the acting ac
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -28,6 +28,7 @@ from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
+    from p2pledger.client.api.reading.shared_reads import ReadRequest
     from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.schema.schemas import Operation
 
@@ -73,7 +74,7 @@ async def resolve_book(client: Queries, names: Names, name: str | bytes) -> Book
     if at and not venue:
         raise InvalidInput(f"the book {name!r} lacks its venue", hint="Write SYMBOL@VENUE", code="bad_field")
     lines: list[BookLine] = []
-    if symbol.isascii() and 0 < len(symbol) <= MAX_SYMBOL_BYTES:
+    if _is_symbol(symbol):
         account = resolve_account(names, venue) if at else b""
         if account and (line := await _fetch_book_by_symbol(client, account, symbol)):
             return line
@@ -90,6 +91,22 @@ async def resolve_book(client: Queries, names: Names, name: str | bytes) -> Book
     if not lines:
         raise InvalidInput(f"there is no book {name!r}", hint="'p2pledger book list' shows them", code="unknown_book")
     return lines[0]
+
+
+def predict_book_queries(books: Iterable[str], guess_venue: Callable[[str], bytes | None]) -> list[ReadRequest]:
+    """Return the reads that ``resolve_book`` will probably make for these names."""
+    identifiers = []
+    for book in books:
+        symbol, _, venue = book.strip().partition("@")
+        if is_full_id(book):
+            identifiers.append(bytes.fromhex(book))
+        elif _is_symbol(symbol) and (account := guess_venue(venue)):
+            identifiers.append(book_id(account, symbol))
+    return [("view", ("book_terms", (each,))) for each in identifiers]
+
+
+def _is_symbol(text: str) -> bool:
+    return text.isascii() and 0 < len(text) <= MAX_SYMBOL_BYTES
 
 
 async def _fetch_book_by_symbol(client: Queries, venue: bytes, symbol: str) -> BookLine | None:

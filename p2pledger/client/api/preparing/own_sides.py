@@ -6,9 +6,11 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, cast
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_one_place
+from p2pledger.client.api.reading.shared_reads import MAX_MERGED_ITEMS
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
@@ -23,29 +25,27 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.calendars import CashTolerance
     from p2pledger.primitives.market.credit import CommitUnits
     from p2pledger.primitives.market.instructions import CorrectInstruction, Instruct
-    from p2pledger.primitives.responses.matching import DefaultCalendar, InstructionEntry, OwnSides, SideStatus
+    from p2pledger.primitives.responses.matching import DefaultCalendar, OwnSides, SideStatus
+    from p2pledger.primitives.responses.views import TaskLine
     from p2pledger.primitives.schema.schemas import Operation
 
-PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
+_Parsed = TypeVar("_Parsed", bound="Operation | None")
+_PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
 WITH_MARKET_DEFAULTS: Final = ("instruct", "commit_units", "reserve_units")
 """The operations that ``SideDefaults`` completes."""
-_RIVALS_AT_ONCE: Final = 256
 
 
-def parse_with_defaults(
-    name: str, fields: Mapping[str, Any], parse: Callable[[Mapping[str, Any]], Operation]
-) -> Operation:
+def parse_with_defaults(name: str, fields: Mapping[str, Any], parse: Callable[[Mapping[str, Any]], _Parsed]) -> _Parsed:
     """Parse an operation. By default an instruction is a party's, has no tolerance, and has only the legs given."""
-    return with_leg_count(parse({**PLAIN_TRADE, **fields}), fields) if name == "instruct" else parse(fields)
-
-
-def with_leg_count(operation: Operation, fields: Mapping[str, Any]) -> Operation:
-    if "leg_count" in fields:
+    if name != "instruct":
+        return parse(fields)
+    operation = parse({**_PLAIN_TRADE, **fields})
+    if operation is None or "leg_count" in fields:
         return operation
     side = cast("Instruct", operation)
     if not side.legs:
         raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
-    return replace(side, leg_count=len(side.legs))
+    return cast(_Parsed, replace(side, leg_count=len(side.legs)))
 
 
 def in_calendar_order(assets: Iterable[bytes]) -> list[bytes]:
@@ -62,26 +62,6 @@ class SideDefaults:
 
     _assets: dict[bytes, DefaultCalendar] = field(default_factory=dict)
     _tolerances: dict[str, list[CashTolerance]] = field(default_factory=lambda: {"": []})
-    _entries: dict[Instruct, InstructionEntry] = field(default_factory=dict)
-
-    async def read_entries(self, client: Queries, parsed: Iterable[tuple[Operation, Mapping[str, Any]]]) -> None:
-        """Read for many instructions at once what ``apply`` would read of their earlier entries."""
-        instructions = [
-            cast("Instruct", each)
-            for operation, fields in parsed
-            if has_entries(fields)
-            for each in dict.fromkeys((operation, await self.with_calendar(client, operation, fields)))
-        ]
-        if instructions:
-            from p2pledger.client.api.checks.repeats import fetch_entries
-
-            self._entries = dict(zip(instructions, await fetch_entries(client, instructions), strict=True))
-
-    async def _as_next_entry(self, client: Queries, instruction: Instruct) -> Instruct:
-        from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
-
-        entry = self._entries.pop(instruction, None) or (await fetch_entries(client, [instruction]))[0]
-        return await as_next_entry(client, instruction, entry)
 
     async def with_calendar(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
         """Return an instruction or a credit position with its register's calendar, unless its fields name one."""
@@ -97,7 +77,7 @@ class SideDefaults:
                 return replace(cast("Instruct", operation), calendar=found.name) if found.name else operation
         return operation
 
-    async def apply(self, client: Queries, operation: Operation, fields: Mapping[str, Any]) -> Operation:
+    async def apply(self, client: Client, operation: Operation, fields: Mapping[str, Any]) -> Operation:
         """Return an operation with the calendar that its fields omit, and the tolerance if it has an own reference.
 
         An instruction with only a common reference gets the salt of its next entry. Raises InvalidInput
@@ -105,10 +85,14 @@ class SideDefaults:
         """
         require_one_place(operation)
         if type(operation).__name__ == "Instruct" and has_entries(fields):
+            from p2pledger.client.api.checks.repeats import as_next_entry, fetch_entries
+
             dated = await self.with_calendar(client, operation, fields)
-            if dated != operation:  # An import or an older client may have entered it without a calendar.
-                await self._as_next_entry(client, cast("Instruct", operation))
-            return await self._as_next_entry(client, cast("Instruct", dated))
+            # An import or an older client may have entered it without a calendar.
+            variants = cast("list[Instruct]", [operation] if dated == operation else [operation, dated])
+            for variant, entry in zip(variants, await client.read_merged(fetch_entries, variants), strict=True):
+                operation = await as_next_entry(client, variant, entry)
+            return operation
         if not fields.get("own_reference") or None not in (fields.get("calendar"), fields.get("tolerance")):
             return await self.with_calendar(client, operation, fields)
         from p2pledger.primitives.market.instructions import Instruct, Origin
@@ -239,7 +223,7 @@ async def correction_if_rejected(client: Client, side: Instruct) -> CorrectInstr
 
 
 async def require_no_rival_side(
-    client: Queries, operations: Sequence[Operation], warn: Callable[[str], object] | None = None
+    client: Client, operations: Sequence[Operation], warn: Callable[[str], object] | None = None
 ) -> None:
     """Raise InvalidInput ``ambiguous_affirmation`` for an affirmation that may double a trade.
 
@@ -248,13 +232,12 @@ async def require_no_rival_side(
     if not any(type(each).__name__ == "Affirm" for each in operations):  # Plain transfers load no market schemas.
         return
     from p2pledger.primitives.market.instructions import Affirm, Instruct
-    from p2pledger.primitives.responses.matching import Rivals
 
     affirmed = {(x.instruction, x.account) for x in operations if isinstance(x, Affirm) and not x.separate}
     requested = tuple({key for key, _ in affirmed} - {x.id for x in operations if isinstance(x, Instruct)})
-    for at in range(0, len(requested), _RIVALS_AT_ONCE):
+    for at in range(0, len(requested), MAX_MERGED_ITEMS):
         with suppress(RequestFailed):  # Somebody who may not read the sides can still write a draft for their firm.
-            for line in (await client.view(Rivals, "rivals", requested[at : at + _RIVALS_AT_ONCE])).statement.lines:
+            for line in chain(*await client.read_merged(_fetch_rivals, requested[at : at + MAX_MERGED_ITEMS])):
                 if (line.reference, line.account) not in affirmed:
                     continue
                 sentence = escape_invisible(line.sentence)
@@ -262,3 +245,13 @@ async def require_no_rival_side(
                     hint = "If it is that trade, affirm it with your own reference. If it is another, give --separate"
                     raise InvalidInput(sentence, hint=hint, code="ambiguous_affirmation")
                 (warn or logging.getLogger("p2pledger").warning)(sentence)
+
+
+async def _fetch_rivals(client: Queries, instructions: Sequence[bytes]) -> list[list[TaskLine]]:
+    """Return the rivals of each instruction."""
+    from p2pledger.primitives.responses.matching import Rivals
+
+    found: dict[bytes, list[TaskLine]] = {each: [] for each in instructions}
+    for line in (await client.view(Rivals, "rivals", tuple(found))).statement.lines:
+        found.get(line.reference, []).append(line)
+    return [found[each] for each in instructions]

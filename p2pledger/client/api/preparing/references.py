@@ -187,19 +187,21 @@ def record_kinds(kind: type[Operation]) -> dict[str, str]:
     return {name: record for name in fields if (record := kind.refers_to.get(name, name))}
 
 
-def _has_account(field: Field) -> bool:
+def has_account(field: Field) -> bool:
+    """Return whether a field is an account, or a list or record with one."""
     from p2pledger.primitives.schema.fields import Account
     from p2pledger.primitives.schema.schemas import ListOf, Record, Row
 
     if isinstance(field, ListOf):
-        return _has_account(field.item)
-    return any(map(_has_account, field.form)) if isinstance(field, Record | Row) else isinstance(field, Account)
+        return has_account(field.item)
+    return any(map(has_account, field.form)) if isinstance(field, Record | Row) else isinstance(field, Account)
 
 
 class LookupPlan(NamedTuple):
     """The steps of ``expand_references`` that apply to one operation."""
 
     name: str
+    kind: type[Operation]
     account_fields: list[str]
     record_kinds: dict[str, str]
     key_fields: list[str]
@@ -223,12 +225,13 @@ def lookup_plan(operation: str) -> LookupPlan:
         complete_trading = with_trading_fields if name in TRADING_OPERATIONS else None
     encumbrances = only if isinstance(only := fields.get("only"), ListOf) else None
     # A program passes keys that nobody has typed. A new account is empty, and must sign to be registered. So the
-    # library's ``open`` keeps its fast path, and only tests that its keys are valid (``require_valid_keys``).
+    # library's ``open`` only tests that its keys are valid and were not rotated out (``confirm_first_keys``).
     is_checked = name in _POSTING or (name in _WITH_POLICY and name != "open")
     is_completed = name in _FILLED_FROM_RECORDS or (complete_trading and name != "cancel_trading_order")
     return LookupPlan(
         name,
-        [field.name for field in kind.form if _has_account(field)],
+        kind,
+        [field.name for field in kind.form if has_account(field)],
         record_kinds(kind),
         [field.name for field in kind.form if isinstance(field, PublicKey)],
         encumbrances,

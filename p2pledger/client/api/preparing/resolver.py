@@ -8,7 +8,7 @@
     the keys of an account            by every call           a refused transaction settles if its keys return
 
 A call reads its names, keys and fee in one request. For that it guesses its signers by what their names last meant.
-Concurrent calls, and the items of a bulk call, share these reads (``fast_path.py``).
+Concurrent calls, and the items of a bulk call, share these reads (``calls.py``).
 
 ``party_cache.py`` has the lookups. Everything is forgotten when a session ends or a snapshot is restored.
 """
@@ -43,6 +43,7 @@ _T = TypeVar("_T")
 _MAX_CACHED: Final = 65_536
 _MANY_NAMES: Final = 512
 """More possible names than this get a thorough lookup, which may read a small directory instead."""
+_NO_KEYS: Final[Mapping[bytes, list[Keypair]]] = {}
 _STALE_PAUSE_S: Final = 0.25
 _CODES_NEEDING_NODES: Final = ("unknown_account", "unknown_node", "bad_field")
 """Errors that the names of nodes may resolve."""
@@ -57,7 +58,7 @@ class _NeedsMore(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class _PartialNames(Names):
+class PartialNames(Names):
     """A partial name resolver.
 
     It resolves the texts in ``fixed`` and ``asked`` as the whole directory of parties would, and raises for any other
@@ -106,7 +107,7 @@ class Resolver:
         """A lower bound for the height at which ``all_names`` was read."""
         self._founders = {member.name: member.account for member in client.genesis.members}
         self._founder_accounts = frozenset(self._founders.values())
-        self._base_names: _PartialNames | None = None
+        self._base_names: PartialNames | None = None
         self._displayed = PartyCache(client.genesis)
         """The parties that results have shown. It never resolves a name."""
         self._displayed_height = 0
@@ -152,7 +153,7 @@ class Resolver:
 
     async def with_display(self, present: Names) -> Names:
         """Return a resolver that parses like ``present``, which ``run`` has given, and can display any account."""
-        return await self.display_names(present) if isinstance(present, _PartialNames) else present
+        return await self.display_names(present) if isinstance(present, PartialNames) else present
 
     async def display_names(self, present: Names | None = None, *, fresh: bool = False) -> DisplayNames:
         """Return a resolver for ``run_with_display``. Unless ``fresh``, it may show a party's earlier name."""
@@ -178,25 +179,21 @@ class Resolver:
     def guess_account(self, text: str) -> bytes | None:
         return self._founders.get(text) or self._last_resolved.get(text)
 
-    async def base_names(self) -> _PartialNames:
-        """Return a resolver for the names that need no lookup. It may lack new assets and key files."""
+    async def look_up(self, texts: Iterable[str]) -> PartialNames:
+        """Return names with which several calls can start ``run``. They may be stale, if the caller allows that.
+
+        Nodes and sub-accounts are left to each call, since their lookups could change what another call's text means.
+        """
         self.drop_outdated()
-        return self._base_names or await self._ensure_loaded()
+        names = self._base_names or await self._ensure_loaded()
+        wanted = [x for x in texts if x not in names.fixed and x.isprintable() and not (_is_node(x) or "/" in x)]
+        with suppress(_NeedsMore):
+            return await self._look_up_names(names, wanted, to_sign=False) if wanted else names
+        return names
 
-    async def find_accounts(self, texts: Collection[str]) -> dict[str, bytes | None]:
-        """Return the account of each text that is a party's name or a whole identifier, and None for the others."""
-        names = await self.base_names()
-        found = {text: names.fixed.get(text) for text in texts}
-        wanted = [x for x in texts if not (found[x] or _is_node(x) or is_prefix(x.strip())) and x.isprintable()]
-        if wanted:
-            with suppress(_NeedsMore):
-                names = await self._look_up_names(names, wanted, to_sign=False)
-                found |= {text: Names.find_account(names, text) for text in wanted}
-        return found
-
-    async def find_keys(self, accounts: Collection[bytes]) -> dict[bytes, list[Keypair] | None]:
-        """Return the local keys that sign for each account, or None where ``keys`` would raise an error."""
-        found: dict[bytes, list[Keypair] | None] = dict.fromkeys(accounts)
+    async def find_keys(self, accounts: Collection[bytes]) -> dict[bytes, list[Keypair]]:
+        """Return the local keys that sign for each account, except where ``keys`` would raise an error."""
+        found = {}
         for account, reply in (await self._fetch_parties([*accounts])).items():
             if isinstance(reply, PartyAnswer):
                 with suppress(InvalidInput):
@@ -204,16 +201,23 @@ class Resolver:
         return found
 
     async def run(
-        self, work: Callable[[Names], Awaitable[_T]], texts: Iterable[str] = (), *, to_sign: bool = False
+        self,
+        work: Callable[[Names], Awaitable[_T]],
+        texts: Iterable[str] = (),
+        *,
+        to_sign: bool = False,
+        known: PartialNames | None = None,
     ) -> _T:
         """Run ``work`` with the names that it needs. It may be run more than once. ``texts`` are looked up in advance.
 
-        With ``to_sign`` it waits for a current node rather than take a party's name from a stale one.
+        With ``to_sign`` it waits for a current node rather than take a party's name from a stale one. ``known`` is
+        the result of a ``look_up`` at a current node, which began after this call.
         """
-        self.drop_outdated()
-        base, wanted = self._base_names, set(texts)
+        if known is None:
+            self.drop_outdated()
+        base, wanted = known or self._base_names, set(texts)
         is_fresh = base is None
-        names = base = base or await self._ensure_loaded()
+        names = base or await self._ensure_loaded()
         is_thorough, mistyped = False, set[str]()
         while True:
             try:
@@ -244,21 +248,21 @@ class Resolver:
                 else:
                     raise
 
-    async def _ensure_loaded(self) -> _PartialNames:
+    async def _ensure_loaded(self) -> PartialNames:
         async with self._load_lock:  # One read serves all the calls that wait for it.
             return self._base_names or await self.load()
 
-    async def load(self) -> _PartialNames:
+    async def load(self) -> PartialNames:
         """Reload the key files and the assets' decimals, and return a resolver for the names that need no lookup."""
         keys, decimals = self.read_key_files(), await all_decimals(self._client)
         founders = self._founders
         fixed = {name: account for name, account in founders.items() if not (_is_node(name) or _is_digits(name))}
-        self._base_names = _PartialNames(founders, decimals, keys=keys, fixed=fixed)
+        self._base_names = PartialNames(founders, decimals, keys=keys, fixed=fixed)
         if self.all_names is not None:
             self.all_names = replace(self.all_names, decimals=decimals, keys=keys)
         return self._base_names
 
-    async def _look_up_names(self, names: _PartialNames, texts: Sequence[str], to_sign: bool) -> _PartialNames:
+    async def _look_up_names(self, names: PartialNames, texts: Sequence[str], to_sign: bool) -> PartialNames:
         if any(map(_is_node, texts)):
             raise _NeedsMore
         digits = {text: bytes.fromhex(text.strip()) for text in texts if is_full_id(text.strip())}
@@ -283,7 +287,7 @@ class Resolver:
             names = replace(names, prefixes={**names.prefixes, **sub_accounts})
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 
-    async def _look_up_thoroughly(self, names: _PartialNames, texts: set[str], mistyped: set[str]) -> _PartialNames:
+    async def _look_up_thoroughly(self, names: PartialNames, texts: set[str], mistyped: set[str]) -> PartialNames:
         cache = PartyCache(self._client.genesis)
         await cache.load_nodes(self._client)
         await cache.look_up_many(self._client, texts)
@@ -328,21 +332,21 @@ class Resolver:
         return Names({**found, **founders}, self._base_names.decimals if self._base_names else {})
 
     async def keys(
-        self, accounts: Sequence[bytes], names: Names, known: dict[bytes, list[Keypair]] | None = None
+        self, accounts: Sequence[bytes], names: Names, known: Mapping[bytes, list[Keypair]] = _NO_KEYS
     ) -> list[Keypair]:
         """Return the local keys that sign for these accounts. Raises InvalidInput ``no_key`` or ``suspended``.
 
-        The items of one bulk call share ``known``, so that each account is read once.
+        ``known`` is the result of a ``find_keys`` that began after this call.
         """
-        known = {} if known is None else known
-        if unknown := [account for account in dict.fromkeys(accounts) if account not in known]:
-            for account, reply in (await self._fetch_parties(unknown)).items():
+        found = {account: known.get(account, ()) for account in accounts}
+        if not all(found.values()):
+            for account, reply in (await self._fetch_parties([each for each in found if not found[each]])).items():
                 if isinstance(reply, RequestFailed):
                     raise reply
-                known[account] = local_signing_keys(
+                found[account] = local_signing_keys(
                     reply, self.keypairs, names.name_of(account) or reply.name or account.hex()
                 )
-        return list({keypair.public_key: keypair for account in accounts for keypair in known[account]}.values())
+        return list({keypair.public_key: keypair for held in found.values() for keypair in held}.values())
 
 
 def _is_digits(text: str) -> bool:

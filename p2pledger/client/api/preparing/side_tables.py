@@ -199,10 +199,10 @@ class SideTable:
             )
 
     async def _find_keys(self, senders: list[bytes], names: Names) -> dict[bytes, list[Keypair]]:
-        keys = {}
-        for account, found in (await self._resolver.find_keys(dict.fromkeys(senders))).items():
+        keys = await self._resolver.find_keys(accounts := dict.fromkeys(senders))
+        for account in accounts:
             try:
-                keys[account] = found or await self._resolver.keys([account], names)  # The second explains.
+                keys[account] = await self._resolver.keys([account], names, keys)
             except InvalidInput as error:
                 error.where = f"row {senders.index(account) + 1}, by"
                 raise

@@ -3,29 +3,31 @@
 Sharing never changes a result. A caller asks again alone if the node lacks that query, leaves its part unanswered, or
 is staler than the caller accepts.
 
-A call that can guess its later reads names them in a ``ReadAhead``. They travel with its first one, so the call makes
-one round trip for all of them. A wrong guess only wastes a read.
+Calls that have all begun can also form a ``ReadGroup``, which reads each query once. The queries that it expects travel
+with its next request, so the calls make one round trip for all of them. A wrong guess only wastes a read.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from contextvars import ContextVar
-from typing import Final, TypeAlias, TypeVar
+from functools import partial
+from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
+from trio.lowlevel import current_task
 
 from p2pledger.client.api.reading.queries import Queries
+from p2pledger.client.api.views.base import Viewed, to_viewed
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.batching import MAX_BYTES, Batcher
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.engine.rpc.queries import decode_reply, request_error
+from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.engine.rpc.read_barrier import ReadBarriers
-from p2pledger.engine.rpc.staleness import accept_stale, allow_stale, is_stale_allowed
+from p2pledger.engine.rpc.staleness import accept_stale, allow_stale, is_stale_allowed, watch_staleness
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode, encode
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.queries import (
     MAX_BATCHED_QUERIES,
@@ -37,56 +39,57 @@ from p2pledger.primitives.responses.queries import (
 )
 
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
+_Item = TypeVar("_Item")
+_Result = TypeVar("_Result")
 ReadRequest: TypeAlias = tuple[str, tuple[Value, ...]]
 """The kind and the arguments of a query."""
 _BUSY_PAUSE_S: Final = 0.02
-READ_AHEAD_TTL_S: Final = 1.0
-"""How long a call may use an answer that it has read ahead.
-
-The limit matters because a passphrase prompt can delay the call.
-"""
+MAX_MERGED_ITEMS: Final = 256
+"""The most items that ``read_merged`` combines."""
 
 
 class _SharedAnswer:
     """The code and the result of an answer, which is decoded once for all the calls that share it."""
 
-    __slots__ = ("_reply", "code", "result")
+    __slots__ = ("_reply", "_viewed", "code", "result")
 
     def __init__(self, code: str, result: tuple[Value, ...]) -> None:
         self.code, self.result = code, result
         self._reply: Reply | None = None
+        self._viewed: Viewed[Any] | None = None
 
-    def reply(self, kind: type[_ReplyT], name: str) -> _ReplyT | RequestFailed:
-        if self.code:
-            return request_error(name, self.code, self.result)
+    def reply(self, kind: type[_ReplyT], name: str) -> _ReplyT:
         if not isinstance(reply := self._reply, kind):
             reply = self._reply = decode_reply(kind, name, self.result)
         return reply
 
+    def viewed(self, kind: type[_Result]) -> Viewed[_Result]:
+        if self._viewed is None or type(self._viewed.statement) is not kind:
+            self._viewed = to_viewed(kind, self.reply(ViewAnswer, "view"))
+        return self._viewed
 
-class ReadAhead:
-    """A ``with`` block that prefetches: its first shared read also sends the queries in ``predicted_queries``.
 
-    Each prefetched answer serves one later read.
+class ReadGroup:
+    """The answers that some calls share. A task takes part within ``with group:``, but the tasks that it starts do not.
+
+    All the calls must have begun before the group's first read. An answer from a stale node is never kept.
     """
 
-    __slots__ = ("_token", "answers", "client", "expires_s", "predicted_queries")
+    __slots__ = ("_members", "answers", "expected", "in_flight")
 
     def __init__(self, client: SharedReads) -> None:
-        self.client = client
-        self.predicted_queries: list[ReadRequest] = []
+        self._members = client._read_groups
         self.answers: dict[bytes, _SharedAnswer] = {}
-        self.expires_s = 0.0
+        self.expected: list[ReadRequest] = []
+        """Small queries to send with the next request."""
+        self.in_flight: dict[bytes, trio.Event] = {}
+        """The queries that a member is reading in a request of their own."""
 
-    def __enter__(self) -> list[ReadRequest]:
-        self._token = _active_read_ahead.set(self)
-        return self.predicted_queries
+    def __enter__(self) -> None:
+        self._members[current_task()] = self
 
     def __exit__(self, *_: object) -> None:
-        _active_read_ahead.reset(self._token)
-
-
-_active_read_ahead: ContextVar[ReadAhead | None] = ContextVar("ahead", default=None)
+        del self._members[current_task()]
 
 
 class SharedReads(Queries, ReadBarriers):
@@ -95,43 +98,88 @@ class SharedReads(Queries, ReadBarriers):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._read_batcher = Batcher(self, self._read_batch, max_items=MAX_BATCHED_QUERIES, max_in_flight=1)
+        self._read_groups: dict[trio.lowlevel.Task, ReadGroup] = {}
+        self._mergers: dict[object, Batcher[Any, Any]] = {}
 
     async def read_shared(self, kind: type[_ReplyT], queries: Sequence[ReadRequest]) -> list[_ReplyT | RequestFailed]:
         """Return the reply or the refusal of each query.
 
-        No answer is older than the start of this call, or of its ``ReadAhead`` block.
+        No answer is older than the start of this call, or than its ``ReadGroup``.
         """
-        try:
-            keys = [encode(query) for query in queries]
-        except (TypeError, ValueError) as error:
-            raise InvalidInput(
-                "the request cannot be encoded as one message", why=str(error), code="bad_arguments"
-            ) from None
-        if (ahead := _active_read_ahead.get()) is None or ahead.client is not self:
-            ahead = ReadAhead(self)
-        answers = ahead.answers if trio.current_time() < ahead.expires_s else {}
-        known = {key: answers.pop(key) for key in keys if key in answers}
-        if wanted := {key: query for key, query in zip(keys, queries, strict=True) if key not in known}:
-            items = [*({encode(guess): guess for guess in ahead.predicted_queries} | wanted).items()]
-            if ahead.predicted_queries:
-                ahead.predicted_queries.clear()
-                ahead.expires_s = trio.current_time() + READ_AHEAD_TTL_S
-            shared: list[tuple[_SharedAnswer | None, Staleness | None]] = []
-            for part, size_bytes in _split_queries(items):
-                shared += await self._read_batcher.run(part, size_bytes)
-            for (key, query), (answered, mark) in zip(items, shared, strict=True):
-                if key not in wanted:
-                    if answered is not None and mark is None:
-                        ahead.answers[key] = answered
-                    continue
-                if answered is None or (mark is not None and not is_stale_allowed()):
-                    answered = await self._read_unbatched(*query)
-                elif answered.code == "not_entitled" and self._has_left_own_node:
-                    answered = await self._read_unbatched(*query)  # Only a query of its own is passed to that node.
-                elif mark is not None:
+        self.check_loop()
+        keys, group = [*map(_encode_query, queries)], self._read_groups.get(current_task()) or ReadGroup(self)
+        wanted = {key: query for key, query in zip(keys, queries, strict=True) if key not in group.answers}
+        found = await self._read_wanted(wanted, group) if wanted else {}
+        answers = [found.get(key) or group.answers[key] for key in keys]
+        return [
+            self._refusal_error(name, each.code, each.result) if each.code else each.reply(kind, name)
+            for each, (name, _) in zip(answers, queries, strict=True)
+        ]
+
+    async def _read_view(self, kind: type[_Result], name: str, arguments: tuple[Value, ...]) -> Viewed[_Result]:
+        """A group reads and decodes each view once."""
+        if (group := self._read_groups.get(current_task())) is None:
+            return await super()._read_view(kind, name, arguments)
+        key = _encode_query(query := ("view", (name, arguments)))
+        answer = group.answers.get(key) or (await self._read_wanted({key: query}, group))[key]
+        if answer.code:
+            raise self._refusal_error("view", answer.code, answer.result)
+        return answer.viewed(kind)
+
+    async def _read_wanted(self, wanted: dict[bytes, ReadRequest], group: ReadGroup) -> dict[bytes, _SharedAnswer]:
+        """Return an answer to each query. The group gets those that are current, and the ones that it expects."""
+        small = {key: query for query in group.expected if (key := encode(query)) not in group.answers}
+        small |= {key: query for key, query in wanted.items() if _is_small(*query)}
+        group.expected, found = [], {}
+        for part, size_bytes in _split_queries([*small.items()]) if small else ():
+            for (key, _), (answer, mark) in zip(part, await self._read_batcher.run(part, size_bytes), strict=True):
+                if answer is None or (answer.code == "not_entitled" and self._has_left_own_node):
+                    continue  # Only a query of its own is passed to that node.
+                if mark is None:
+                    found[key] = group.answers[key] = answer
+                elif key in wanted and is_stale_allowed():
                     accept_stale(mark)
-                known[key] = answered
-        return [known[key].reply(kind, name) for key, (name, _) in zip(keys, queries, strict=True)]
+                    found[key] = answer
+        for key, query in wanted.items():
+            if key not in found:
+                found[key] = await self._read_once_for(group, key, query)
+        return found
+
+    async def _read_once_for(self, group: ReadGroup, key: bytes, query: ReadRequest) -> _SharedAnswer:
+        """Send a query in a request of its own, unless another member of the group gets a current answer first."""
+        while key in group.in_flight:
+            await group.in_flight[key].wait()
+        if key in group.answers:
+            return group.answers[key]
+        group.in_flight[key] = trio.Event()
+        try:
+            with watch_staleness() as marks:
+                answer = await self._read_unbatched(*query)
+            if not marks:
+                group.answers[key] = answer
+            return answer
+        finally:
+            group.in_flight.pop(key).set()
+
+    async def read_merged(
+        self, fetch: Callable[[Queries, Sequence[_Item]], Awaitable[Sequence[_Result]]], items: Sequence[_Item]
+    ) -> Sequence[_Result]:
+        """Return ``fetch(self, items)``, which has a result for each item. Concurrent calls merge their items.
+
+        If the merged read fails or is stale, each caller reads alone, and so gets only its own error.
+        """
+        if fetch not in self._mergers:
+            send = partial(self._fetch_merged, fetch)
+            self._mergers[fetch] = Batcher(self, send, max_items=MAX_MERGED_ITEMS, max_in_flight=1)
+        results = await self._mergers[fetch].run(items, 0)
+        return results if results and results[0] is not None else await fetch(self, items)
+
+    async def _fetch_merged(self, fetch: Callable[..., Awaitable[Sequence[Any]]], items: list[Any]) -> Sequence[Any]:
+        with allow_stale() as marks, suppress(P2PLedgerError):
+            results = await fetch(self, items)
+            if not marks:
+                return results
+        return [None] * len(items)
 
     async def _shared_reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
         [reply] = await self.read_shared(kind, [(name, arguments)])
@@ -171,6 +219,20 @@ class SharedReads(Queries, ReadBarriers):
         else:
             answer = await self._read(kind, arguments)
         return _SharedAnswer(answer.code, answer.result)
+
+
+def _encode_query(query: ReadRequest) -> bytes:
+    try:
+        return encode(query)
+    except (TypeError, ValueError) as error:
+        raise InvalidInput(
+            "the request cannot be encoded as one message", why=str(error), code="bad_arguments"
+        ) from None
+
+
+def _is_small(kind: str, arguments: tuple[Value, ...]) -> bool:
+    """Return whether ``several`` takes a query. It refuses all of its queries if one is not small."""
+    return arguments[0] in SMALL_VIEWS if kind == "view" else kind != "rows" or arguments[-1] == 1
 
 
 def _split_answers(keys: Iterable[bytes], whole: _SharedAnswer) -> dict[bytes, _SharedAnswer]:

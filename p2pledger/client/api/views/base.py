@@ -31,6 +31,11 @@ class Viewed(Generic[_T]):
         return f"{html_of(self.statement)}<p>at height {self.height:,}</p>"
 
 
+def to_viewed(kind: type[_T], answer: ViewAnswer) -> Viewed[_T]:
+    """Decode the answer to a view as ``kind``. Raises PeerFault."""
+    return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
+
+
 class Views(NodeQueries):
     """The base of each subject's views. ``make generate`` adds the methods of its subclasses to ``Queries``."""
 
@@ -41,8 +46,10 @@ class Views(NodeQueries):
         A node computes one view at a time for each client, so concurrent calls wait for each other.
         """
         self.check_loop()
-        answer = await self._view_answer(name, arguments)
-        return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
+        return await self._read_view(kind, name, arguments)
+
+    async def _read_view(self, kind: type[_T], name: str, arguments: tuple[Value, ...]) -> Viewed[_T]:
+        return to_viewed(kind, await self._view_answer(name, arguments))
 
     async def _view_answer(self, name: str, arguments: tuple[Value, ...]) -> ViewAnswer:
         async with self._view_lock:
