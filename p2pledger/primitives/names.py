@@ -6,13 +6,14 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from enum import IntEnum
 from functools import lru_cache
-from typing import Final
+from typing import Final, TypeVar
 from unicodedata import normalize
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import ACCOUNT_TAG, KEY_ACCOUNT_TAG, OBJECT_TAG, STAKE_TAG, tagged_hash
 
+_T = TypeVar("_T")
 MAX_PARTY_NAME_BYTES: Final = 200
 _MAX_CACHED_ISINS: Final = 4_096
 _ASSET_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
@@ -113,6 +114,34 @@ def node_names(
     return names
 
 
+def normalise_name(name: str) -> str:
+    return normalize("NFKC", name).strip()
+
+
+class IndexedNames:
+    """The base of a collection of names that ``match_known_name`` need not search."""
+
+    def find_normalised(self, plain: str) -> str | None:
+        """Return the first name that ``normalise_name`` turns into ``plain``."""
+        raise NotImplementedError
+
+
+class NameTable(dict[str, _T], IndexedNames):
+    """A dictionary by name, with an index that is built at the first search. Change it only by assigning items."""
+
+    _by_normalised: dict[str, str] | None = None
+
+    def __setitem__(self, name: str, value: _T) -> None:
+        super().__setitem__(name, value)
+        if self._by_normalised is not None:
+            self._by_normalised.setdefault(normalise_name(name), name)
+
+    def find_normalised(self, plain: str) -> str | None:
+        if self._by_normalised is None:
+            self._by_normalised = {normalise_name(name): name for name in reversed(self)}
+        return self._by_normalised.get(plain)
+
+
 def match_known_name(name: str, known: Collection[str]) -> str:
     """Return the known name that equals this one in NFKC and without outer spaces, or else the name itself.
 
@@ -121,8 +150,10 @@ def match_known_name(name: str, known: Collection[str]) -> str:
     """
     if name in known:
         return name
-    plain = normalize("NFKC", name).strip()
-    return next((one for one in known if normalize("NFKC", one).strip() == plain), name)
+    plain = normalise_name(name)
+    if isinstance(known, IndexedNames):
+        return known.find_normalised(plain) or name
+    return next((one for one in known if normalise_name(one) == plain), name)
 
 
 def nearest_name(name: str, known: Iterable[str]) -> str | None:

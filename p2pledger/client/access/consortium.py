@@ -29,6 +29,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
+from p2pledger.primitives.key_rings import by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, genesis_account_id, match_known_name, suggest_account
 from p2pledger.primitives.notation.values import Names
@@ -207,10 +208,15 @@ class Consortium:
 
         A node key counts only for the account derived from it.
         """
-        wanted = self.policy_keys(account)
-        nodes = [key for key in self.node_keys.values() if account_of_key(key.public_key) == account]
-        here = {key.public_key: key for key in (*self.member_keys.values(), *nodes)}
-        return [here[key] for key in wanted if key in here]
+        nodes = {key.public_key: key for key in self.node_keys.values() if account_of_key(key.public_key) == account}
+        members = by_public_key(self.member_keys.values())
+        return [found for key in self.policy_keys(account) if (found := nodes.get(key) or members.get(key))]
+
+    @property
+    def first_member(self) -> str:
+        """The name of the key for a session that names no member: a founder's, if one is here."""
+        founders = [name for name in self._names.values() if name in self.member_keys]
+        return min(founders or self.member_keys, key=lambda name: f"{name}.json")  # The order of the files.
 
     def account(self, member: str) -> bytes:
         """Return the account of a name, as ``Names.find_account`` does. InvalidInput ``unknown_member``."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from hashlib import sha256
+from itertools import islice
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -21,10 +22,13 @@ from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import NameTable
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
 _KEY_SCHEMA: Final = "p2pledger.key/1"
 _MAX_STEM_BYTES: Final = 200
+MAX_UNINDEXED: Final = 256
+"""The most key files that are all read at once. A larger folder gets an index (``key_index.py``)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,19 +141,29 @@ def key_path(folder: Path, name: str) -> Path:
     return folder / f"{stem}.json"
 
 
-def load_keys(directory: Path) -> dict[str, Keypair]:
-    """Return the keys in a directory's ``keys/``, by the names in the files.
+def load_keys(directory: Path) -> Mapping[str, Keypair]:
+    """Return the keys in a directory's ``keys/``, by the names in the files. Many keys come as a ``KeyRing``."""
+    try:
+        with os.scandir(directory / "keys") as found:
+            files = sorted(islice((each.name for each in found if each.name.endswith(".json")), MAX_UNINDEXED + 1))
+    except OSError:
+        files = []
+    if len(files) > MAX_UNINDEXED:
+        from p2pledger.client.access.key_index import IndexedKeys
+
+        return IndexedKeys(directory)
+    keys = [KeyFile.load(directory / "keys" / file) for file in files]
+    names = listed_names([(file, key.name) for file, key in zip(files, keys, strict=True)])
+    return NameTable({name: key.keypair for name, key in zip(names, keys, strict=True)})
+
+
+def listed_names(files: Sequence[tuple[str, str]]) -> list[str]:
+    """Return the name under which each key is listed, given the sorted file names, each with the name in its file.
 
     If several files contain the same name, the last one keeps it, and the others are listed under their file names.
     """
-    keys: dict[str, Keypair] = {}
-    paths: dict[str, Path] = {}
-    for path in sorted((directory / "keys").glob("*.json")):
-        key = KeyFile.load(path)
-        if key.name in paths:
-            keys[paths[key.name].name] = keys[key.name]
-        keys[key.name], paths[key.name] = key.keypair, path
-    return keys
+    last = {name: file for file, name in files}
+    return [name if last[name] == file else file for file, name in files]
 
 
 def development_keypair(seed: int, purpose: str, name: str) -> Keypair:

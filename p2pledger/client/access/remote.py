@@ -31,6 +31,7 @@ from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.connection import Endpoint, NodeRefused
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.key_rings import public_keys_by_name
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
@@ -129,7 +130,7 @@ class RemoteNetwork:
 
         In a public network, the ledger has no name for that node.
         """
-        names = replace(names, keys={name: key.public_key for name, key in self.consortium.member_keys.items()})
+        names = replace(names, keys=public_keys_by_name(self.consortium.member_keys))
         if self.institution is None or not (card := self.institution.card).has_node:
             return names
         return replace(names, nodes={bytes.fromhex(card.node_key): card.name, **names.nodes})
@@ -241,7 +242,7 @@ class RemoteNetwork:
                 yield client
             return
         founders = {one.name for one in consortium.genesis.members}
-        owner = member or min(consortium.member_keys, key=lambda name: name not in founders)
+        owner = member or consortium.first_member
         keypair = consortium.keypair(owner)
         owner = consortium.session_name(member) if member else owner
         names = [state.name for state in self.state.nodes]

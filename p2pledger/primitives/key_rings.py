@@ -1,0 +1,73 @@
+"""Looks up local keys without reading all of them. A directory may hold the keys of 100,000 customers."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator, Mapping, ValuesView
+
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.names import IndexedNames
+
+
+class KeyRing(Mapping[str, Keypair], IndexedNames):
+    """Keys by name, each of which is read when it is first needed. Iterating over its values reads all."""
+
+    @abstractmethod
+    def find_public_key(self, public_key: bytes) -> Keypair | None: ...
+
+    @abstractmethod
+    def list_public_keys(self) -> list[bytes]:
+        """Return the distinct public keys, without reading the keys."""
+
+    def values(self) -> ValuesView[Keypair]:
+        return _Keypairs(self)
+
+
+class _Keypairs(ValuesView[Keypair]):
+    def __init__(self, ring: KeyRing) -> None:
+        super().__init__(ring)
+        self.ring = ring
+
+
+def by_public_key(keypairs: Iterable[Keypair]) -> Mapping[bytes, Keypair]:
+    """Return keys by their public keys. The values of a ``KeyRing`` are still read only when needed."""
+    if isinstance(keypairs, _Keypairs):
+        return _ByPublicKey(keypairs.ring)
+    return {each.public_key: each for each in keypairs}
+
+
+def public_keys_by_name(keys: Mapping[str, Keypair]) -> Mapping[str, bytes]:
+    return _PublicKeys(keys) if isinstance(keys, KeyRing) else {name: each.public_key for name, each in keys.items()}
+
+
+class _ByPublicKey(Mapping[bytes, Keypair]):
+    def __init__(self, ring: KeyRing) -> None:
+        self._ring = ring
+
+    def __getitem__(self, public_key: bytes) -> Keypair:
+        if (keypair := self._ring.find_public_key(public_key)) is None:
+            raise KeyError(public_key)
+        return keypair
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._ring.list_public_keys())
+
+    def __len__(self) -> int:
+        return len(self._ring.list_public_keys())
+
+
+class _PublicKeys(Mapping[str, bytes], IndexedNames):
+    def __init__(self, ring: KeyRing) -> None:
+        self._ring = ring
+
+    def __getitem__(self, name: str) -> bytes:
+        return self._ring[name].public_key
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._ring)
+
+    def __len__(self) -> int:
+        return len(self._ring)
+
+    def find_normalised(self, plain: str) -> str | None:
+        return self._ring.find_normalised(plain)
