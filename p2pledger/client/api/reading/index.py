@@ -10,11 +10,14 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from copy import copy
 from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
+from weakref import WeakKeyDictionary
 
 import trio
 
@@ -28,6 +31,7 @@ from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.decimals import EXACT
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.executions import Bar, BookBars, BookTrades
 from p2pledger.primitives.responses.freshness import Staleness
@@ -54,6 +58,8 @@ _CATCH_UP_TIMEOUT_S: Final = 15.0
 """How long to retry an index that refuses a session because it has not reached the block that admits the key."""
 _START_TIMEOUT_S: Final = 10.0
 """How long to believe an untrusted node which says that its index is starting."""
+_KEEP_S: Final = 10.0
+"""How long a session with an index serves further reads. A new one is then chosen, perhaps at a better node."""
 _RECHECK_INTERVAL_MS: Final = 100
 _CLOSED_PORT_HINT: Final = "Open its port, or wait: an index that is behind does not know later members"
 TOO_FEW_INDEXES: Final = "too_few_indexes"
@@ -239,12 +245,75 @@ async def open_historical(client: Connection, at: str | int, *, register: bytes 
 
     Errors are those of ``connect_index``.
     """
-    asking = await open_index(client, Earlier)
+    async with borrow_index(client, lambda past: past.resolve_moment(at, register=register)) as past:
+        yield past
+
+
+@dataclass(frozen=True, slots=True)
+class _KeptIndex:
+    """A session with an index, and the client's counts of restores and lost sessions when it was opened."""
+
+    session: Earlier
+    generation: tuple[int, int]
+    expires_s: float
+
+
+_idle: Final = WeakKeyDictionary[Connection, _KeptIndex]()
+
+
+@asynccontextmanager
+async def borrow_index(client: Connection, choose: Callable[[Earlier], Awaitable[Moment]]) -> AsyncIterator[Earlier]:
+    """Query the state at the block that ``choose`` returns. Errors are those of ``connect_index``.
+
+    Opening a session costs two handshakes, far more than a query. So the client keeps one for its next read, until
+    ``_KEEP_S`` after it was opened. If a kept session fails to name the block, the nodes are searched again.
+    """
+    kept, moment = _idle.pop(client, None), None
     try:
-        asking.of = await asking.resolve_moment(at, register=register)
-        yield asking
+        if kept and _is_usable(kept, client):
+            if kept.session._witnesses is not None:
+                require_public_read()
+            kept.session.seen_height = max(kept.session.seen_height, client.seen_height)
+            with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+                moment = await choose(kept.session)
+        if kept is None or moment is None:
+            if kept:
+                kept.session.end_node_session()
+            generation = client.times_restored, client.times_lost
+            kept = _KeptIndex(await open_index(client, Earlier), generation, trio.current_time() + _KEEP_S)
+            client.start_task(partial(_expire, client, kept))
+            moment = await choose(kept.session)
+        past = copy(kept.session)  # It shares the session. After the block it must not answer for another block.
+        past.of = moment
+        try:
+            yield past
+        except RequestFailed:  # The index has answered.
+            kept = _return_index(client, kept)
+            raise
+        finally:
+            past._is_lost = True
+        kept = _return_index(client, kept)
     finally:
-        asking.end_node_session()
+        if kept:
+            kept.session.end_node_session()
+
+
+def _is_usable(kept: _KeptIndex, client: Connection) -> bool:
+    is_open = kept.session._session.close_reason is None and trio.current_time() < kept.expires_s
+    return is_open and kept.generation == (client.times_restored, client.times_lost)
+
+
+def _return_index(client: Connection, kept: _KeptIndex) -> _KeptIndex | None:
+    """Keep a session for the client's next read. Return it if it must be ended instead."""
+    return None if _is_usable(kept, client) and _idle.setdefault(client, kept) is kept else kept
+
+
+async def _expire(client: Connection, kept: _KeptIndex) -> None:
+    try:
+        await trio.sleep_until(kept.expires_s)
+    finally:
+        if _idle.get(client) is kept:
+            _idle.pop(client).session.end_node_session()
 
 
 async def connect_index(client: Connection, *, max_wait_s: float = 0.0) -> IndexClient:

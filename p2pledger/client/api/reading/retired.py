@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.reading.index import TOO_FEW_INDEXES, Earlier, open_index
+from p2pledger.client.api.reading.index import TOO_FEW_INDEXES, Earlier, borrow_index
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.network.transport.opening import CannotConnect
@@ -18,6 +18,7 @@ from p2pledger.primitives.codec import Value
 from p2pledger.primitives.responses.history import (
     UNKNOWN_RECORD_CODES,
     UNKNOWN_TRADING_ORDER,
+    Moment,
     RetiredPart,
     Retirement,
     encode_record_proof,
@@ -46,31 +47,29 @@ async def open_history(client: Queries, height: int) -> AsyncIterator[Earlier]:
 
     Raises RequestFailed ``no_index``, ``too_few_indexes``, ``cannot_connect`` or ``index_behind``.
     """
-    past: Earlier | None = None
-    try:
+
+    async def wait_for_height(past: Earlier) -> Moment:
+        if past._trusts_node:
+            while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
+                await trio.sleep(_PAUSE_S)
+        else:  # The indexes must agree on the block, and one of them must not choose it or hold it up.
+            reached = max(height, client.seen_height)
+        while (moment := await past.resolve_moment(reached)).height < reached:  # noqa: ASYNC110 (another process)
+            await trio.sleep(_PAUSE_S)
+        return moment
+
+    async with AsyncExitStack() as stack:
         with trio.move_on_after(INDEX_TIMEOUT_S) as waiting:
             try:
-                past = await open_index(client, Earlier)
+                past = await stack.enter_async_context(borrow_index(client, wait_for_height))
             except (CannotConnect, NodeRefused) as error:
                 raise RequestFailed(
                     "no node with a history index answers", why=str(error), code="cannot_connect"
                 ) from None
-            if past._trusts_node:
-                while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
-                    await trio.sleep(_PAUSE_S)
-            else:  # The indexes must agree on the block, and one of them must not choose it or hold it up.
-                reached = max(height, client.seen_height)
-            past.of = await past.resolve_moment(reached)
-            while past.of.height < reached:
-                await trio.sleep(_PAUSE_S)
-                past.of = await past.resolve_moment(reached)
-        if past is None or waiting.cancelled_caught:
+        if waiting.cancelled_caught:
             what = f"the answer needs the history up to height {height}, and no index has reached that height"
             raise RequestFailed(what, hint="Ask again when it has caught up", code="index_behind")
         yield past
-    finally:
-        if past is not None:
-            past.end_node_session()
 
 
 async def fetch_retired_view(
