@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -26,6 +26,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.queries import HoldersAnswer
+
+_CSV_PAGE: Final = 1_000
 
 
 @list_command
@@ -87,6 +89,7 @@ def holders(
     from p2pledger.client.access.remote import RemoteNetwork, decimals_of
     from p2pledger.client.api.reading.frozen import fetch_frozen
     from p2pledger.client.api.reading.labels import fetch_labels
+    from p2pledger.client.api.reading.party_names import fetch_party_names
     from p2pledger.primitives.names import asset_id
 
     named = asset_id(asset)
@@ -104,17 +107,18 @@ def holders(
             else:
                 behind = account_named_by(await known_names(client, remote), after)
             async with source_at(client, query.at, named) as requested:
-                answer = await requested.holders(named, after=behind, limit=limit)
+                size = _CSV_PAGE if wants_csv() else limit
+                answer = await requested.holders(named, after=behind, limit=size)
                 page, found = answer, list(answer.lines)
-                while wants_csv() and len(page.lines) == limit:
-                    page = await requested.holders(named, after=page.lines[-1].account, limit=limit)
+                while wants_csv() and len(page.lines) == size:
+                    page = await requested.holders(named, after=page.lines[-1].account, limit=size)
                     found += page.lines
                 if page.height != answer.height:
                     what = f"the ledger went from height {answer.height} to {page.height} between the list's pages"
                     hint = f"Units may have been counted twice or not at all. Give --at {answer.height}"
                     raise P2PLedgerError(what, hint=hint, code="state_changed")
                 answer = replace(answer, lines=tuple(found))
-                names = {line.account: (await requested.party(line.account)).name for line in answer.lines}
+                names = await fetch_party_names(requested, [line.account for line in answer.lines])
                 labels.update({} if wants_csv() else await fetch_labels(client, names))
                 frozen = await fetch_frozen(requested, list(names), named)
                 for line in answer.lines:

@@ -30,6 +30,7 @@ from p2pledger.client.api.preparing.names import (
 from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.client.api.preparing.references import names_with_accounts
 from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.reading.party_names import PARTIES_TABLE, decode_party_name
 from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode
@@ -43,7 +44,6 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.directory import DirectoryLine
 
 _T = TypeVar("_T")
-_PARTIES_TABLE: Final = 6
 _FEW_PARTIES: Final = 64
 """Fewer parties than this fit one small response."""
 PARTIES_PER_NAME: Final = 10
@@ -100,11 +100,11 @@ class PartyCache:
         wanted.update(genesis_account_id(text.strip()) for text in texts if text.strip().isprintable())
         try:
             found = await fetch_accounts_named(client, texts)
-            rows = await fetch_rows(client, _PARTIES_TABLE, [key for key in wanted if isinstance(key, bytes)])
+            rows = await fetch_rows(client, PARTIES_TABLE, [key for key in wanted if isinstance(key, bytes)])
         except RequestFailed:
             await self.load_all(client)
             return
-        await self._add(client, found | {_party_name(row): account for account, row in rows.items()})
+        await self._add(client, found | {decode_party_name(row): account for account, row in rows.items()})
         self._asked |= wanted
 
     async def look_up_many(self, client: Client, keys: Collection[str | bytes]) -> None:
@@ -132,7 +132,7 @@ class PartyCache:
             if (lines := await _fetch_first_parties(client)) is None:
                 self._party_count = _UNLISTED
                 return
-            await self._add(client, {_party_name(row): account for account, row in lines})
+            await self._add(client, {decode_party_name(row): account for account, row in lines})
             self._party_count = _extrapolate_count(lines)
             self.is_complete = len(lines) < _FEW_PARTIES
         if (self._party_count or 0) <= limit:
@@ -228,7 +228,7 @@ async def estimate_party_count(client: Client) -> int:
 async def _fetch_first_parties(client: Client) -> Sequence[tuple[bytes, bytes]] | None:
     """Return the first rows of the table of parties; None for a guest."""
     try:
-        return (await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines
+        return (await client.rows(PARTIES_TABLE, limit=_FEW_PARTIES)).lines
     except RequestFailed as error:
         if error.code != "not_entitled":
             raise
@@ -264,13 +264,8 @@ async def fetch_parties(
     accounts.update((await fetch_accounts_named(client, texts)).values())
     accounts.update((await fetch_accounts_named(client, [*filter(None, leis)], LEI_KIND)).values())
     found = {}
-    for account, row in (await fetch_rows(client, _PARTIES_TABLE, sorted(accounts))).items():
+    for account, row in (await fetch_rows(client, PARTIES_TABLE, sorted(accounts))).items():
         values = decode(row, limit_bytes=len(row), what="party")
         line = (account, *values[1:5], account) if type(values) is tuple else values
         found[account] = reader_of(DirectoryLine)(Fields(line, what="party", count=6))
     return found
-
-
-def _party_name(row: bytes) -> str:
-    values = decode(row, limit_bytes=len(row), what="party")
-    return Fields(values[1:2] if type(values) is tuple else values, what="party", count=1).text("name")
