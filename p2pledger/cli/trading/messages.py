@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
@@ -34,6 +34,7 @@ app = typer.Typer(help="Receive and write ISO 20022 messages.", no_args_is_help=
 out_app = typer.Typer(help="Write advices, confirmations and statements.", no_args_is_help=True)
 app.add_typer(out_app, name="out")
 
+_T = TypeVar("_T")
 _ASK_VOTE_S: Final = 5.0
 
 MemberOption = Annotated[
@@ -130,23 +131,25 @@ def take(
     from p2pledger.client.access.remote import load_consortium
     from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, split
     from p2pledger.services.iso20022.entering import identify_sender
+    from p2pledger.services.iso20022.inbox import MAX_BYTES
 
     identify_sender(member, load_consortium(directory).member_keys)  # Before anything is stored.
-    files = []
+    files: list[Path] = []
     for path in paths:
         if str(path) != "-" and not path.exists():
             raise InvalidInput(f"there is no file {path}", hint="Nothing was entered", code="no_file")
         files += sorted(filter(Path.is_file, path.glob("*.[xX][mM][lL]"))) if path.is_dir() else [path]
-    with _mailbox(directory, member) as box:
-        numbers = []
+
+    def read_messages() -> Iterator[tuple[bytes, str]]:
         for path in files:
             with sys.stdin.buffer if str(path) == "-" else path.open("rb") as file:
                 data, source = file.read(MAX_FILE_BYTES + 1), os.fsencode(path.name).decode(errors="replace")
             bodies = split(data)
             for place, body in enumerate(bodies, 1):
-                name = f"{source}#{place}" if len(bodies) > 1 else source
-                numbers.append(box.inbox.receive(body, name, box.member, box.account).number)
-        _process(box, numbers, directory, node, as_json)
+                yield body[: MAX_BYTES + 1], f"{source}#{place}" if len(bodies) > 1 else source
+
+    with _mailbox(directory, member) as box:
+        _process(box, box.inbox.receive_all(read_messages(), box.member, box.account), directory, node, as_json)
 
 
 def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, as_json: bool) -> None:
@@ -168,8 +171,8 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
         keys = remote.consortium.member_keys
         async with remote.connect(remote.member_if_local(box.member), node) as client:
             if box.member:
-                own = await remote.keypairs(client, [box.member])
-                keys = {name: key for name, key in keys.items() if key in own}
+                named, own = keys.get(box.member), await remote.keypairs(client, [box.member])
+                keys = {box.member if key is named else key.public_key.hex(): key for key in own}
             await box.refresh_definitions(client)
             gateway = await Gateway.open(client, box.inbox, settings, keys, box.member)
             await gateway.process_all(numbers, report)
@@ -330,7 +333,7 @@ def _write(data: bytes, out: Path | None) -> None:
         sys.stdout.buffer.flush()
 
 
-def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str, acting: _Acting, at: str) -> bytes:
+def _answer(make: Callable[[Client, Answers, bytes], Awaitable[_T]], who: str, acting: _Acting, at: str) -> _T:
     """Return the message that ``make`` writes for the account of ``who``, from the newest or an earlier state."""
     import trio
 
@@ -338,7 +341,7 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
     from p2pledger.services.iso20022.answering import Answers
     from p2pledger.services.iso20022.settings import Settings, translated
 
-    async def run(box: _Mailbox) -> bytes:
+    async def run(box: _Mailbox) -> _T:
         settings, remote = Settings.load(acting.directory), RemoteNetwork(acting.directory)
         async with remote.connect(acting.member, acting.node) as client, source_at(client, at) as requested:
             names = await known_names(client, remote)
@@ -362,14 +365,49 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
 @out_app.command()
 @command
 def status(
-    instruction: InstructionArgument, who: ForOption = "", out: OutOption = None, at: AtOption = "", *, acting: _Acting
+    instructions: Annotated[
+        list[str], typer.Argument(metavar="INSTRUCTION...", help="TxIds, references, or prefixes of identifiers.")
+    ],
+    who: ForOption = "",
+    out: OutOption = None,
+    folder: Annotated[
+        Path | None, typer.Option("--folder", help="Write each advice into this folder, as INSTRUCTION.xml.")
+    ] = None,
+    at: AtOption = "",
+    *,
+    acting: _Acting,
 ) -> None:
-    """Write a status advice (sese.024).
+    """Write status advices (sese.024). Several need --folder, and none is written if one of them is unknown.
 
     \b
-    Example: p2pledger message out status SELL-1
+    Examples: p2pledger message out status SELL-1
+              p2pledger message out status SELL-1 SELL-2 --folder advices
     """
-    _write(_answer(lambda _, answers, side: answers.status(instruction, side), who, acting, at), out)
+    if (folder and out) or (not folder and len(instructions) > 1):
+        hint = "Give --folder for several advices, or --out for one"
+        raise InvalidInput("each advice needs a file of its own", hint=hint, code="usage")
+    if folder and not folder.is_dir():
+        raise InvalidInput(f"there is no folder {folder}", hint="Name a folder that exists", code="no_file")
+
+    async def make(_: Client, answers: Answers, side: bytes) -> dict[str, bytes]:
+        return {each: await answers.status(each, side) for each in dict.fromkeys(instructions)}
+
+    advices = _answer(make, who, acting, at)
+    if folder:
+        _write_all(advices, folder)
+        echo(f"wrote {counted(len(advices), 'status advice')} into {folder}")
+    else:
+        _write(advices[instructions[0]], out)
+
+
+def _write_all(messages: dict[str, bytes], folder: Path) -> None:
+    from concurrent.futures import ThreadPoolExecutor
+
+    from p2pledger.client.access.keyfiles import key_path
+
+    paths = [key_path(folder, name).with_suffix(".xml") for name in messages]  # A TxId may have a slash.
+    with ThreadPoolExecutor(16) as pool:  # The files wait for the disk together.
+        list(pool.map(_write, messages.values(), paths))
 
 
 @out_app.command("rejection")

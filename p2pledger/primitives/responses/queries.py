@@ -34,6 +34,7 @@ SMALL_VIEWS: Final = (
     "amended_terms",
     "expected_terms",
     "open_actions",
+    "side_status",
 )
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from p2pledger.client.api.preparing.own_sides import fetch_side_status
 from p2pledger.client.api.preparing.references import resolve_instruction
@@ -41,6 +41,8 @@ class Answers:
     may_see: Callable[[Message], bool] = lambda message: True
     ahead_ms: int = 0
     """How far the clocks of a development cluster are ahead of the machine's."""
+    _clocks: dict[str, tuple[CalendarRow, int]] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """Each calendar with the time of its first advice, which the later advices of this command share."""
 
     async def status(self, text: str, account: bytes = b"") -> bytes:
         """Return a status advice (sese.024), or the rejection of a message that has not entered the ledger."""
@@ -60,16 +62,22 @@ class Answers:
 
     async def _is_overdue(self, response: InstructionStatement) -> bool:
         """Return whether the cut-off of the settlement date has passed. An idle network makes no block then."""
+        if response.calendar not in self._clocks:
+            self._clocks[response.calendar] = await self._read_clock(response.calendar)
+        calendar, now_ms = self._clocks[response.calendar]
+        return now_ms >= calendar.cut_off_ms(calendar.moved_on(response.line.settle_day)[0])
+
+    async def _read_clock(self, name: str) -> tuple[CalendarRow, int]:
         client, calendar = self.client, NO_CALENDAR
-        if response.calendar:
-            before = (int.from_bytes(calendar_key(response.calendar)) - 1).to_bytes(16)
+        if name:
+            before = (int.from_bytes(calendar_key(name)) - 1).to_bytes(16)
             calendar = CalendarRow.decode((await client.rows(int(Table.CALENDARS), after=before, limit=1)).lines[0][1])
         now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
         if isinstance(client, Earlier):
             now_ms = max(client.of.time_ms, min(client.of.asked_ms, now_ms))
         elif height := await client.final_height():
             now_ms = max(now_ms, Block.decode((await client.block(height)).block).header.time_ms)
-        return now_ms >= calendar.cut_off_ms(calendar.moved_on(response.line.settle_day)[0])
+        return calendar, now_ms
 
     async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
         """Return a confirmation (sese.025) for a part, counted from 1, or else for the latest settlement.

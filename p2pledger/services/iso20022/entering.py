@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client
@@ -33,12 +33,14 @@ from p2pledger.client.api.sending.signing import policy_keys
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.key_rings import by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW, Definition
 from p2pledger.primitives.market.fails import AllowPartial, part_id
@@ -55,7 +57,7 @@ from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
-from p2pledger.primitives.responses.matching import VenueName
+from p2pledger.primitives.responses.matching import SideStatus, VenueName
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_of
@@ -79,6 +81,8 @@ from p2pledger.services.iso20022.incoming import (
 from p2pledger.services.iso20022.settings import Settings, normalised
 from p2pledger.services.iso20022.turns import Transact, run_in_turns
 
+_Group: TypeAlias = dict[int, Envelope | Rejected]
+"""Messages by number: parsed, or why they cannot be."""
 _MAX_TOGETHER: Final = 64
 """The most messages in one submission, whose order a node keeps."""
 _CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
@@ -141,6 +145,13 @@ class Processed:
     without_effect: tuple[str, ...] = ()
 
 
+class _Result(NamedTuple):
+    """A ``Processed`` whose message is not stored yet."""
+
+    outcome: str
+    without_effect: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Gateway:
     """Enters messages on the ledger. Create it with ``open``.
@@ -184,7 +195,9 @@ class Gateway:
 
         A network error propagates, and leaves the message open.
         """
-        return await self._process(number, await fetch_definitions(self.client, ISO20022_BYLAW), self.client.transact)
+        results: list[Processed] = []
+        await self.process_all([number], results.append)
+        return results[0]
 
     async def process_all(self, numbers: Iterable[int], report: Callable[[Processed], object]) -> None:
         """Like ``process`` for each message, and call ``report`` with each result, in order.
@@ -192,44 +205,59 @@ class Gateway:
         Consecutive instructions with different TxIds are sent together. After an error, messages that were not reported
         may have entered all the same, and are duplicates in the next run.
         """
-
-        async def process(results: dict[int, Processed], number: int, transact: Transact) -> None:
-            results[number] = await self._process(number, voted, transact)
-
         for group in self._independent_groups(numbers):
-            results: dict[int, Processed] = {}
-            voted = await fetch_definitions(self.client, ISO20022_BYLAW)
-            try:
-                await run_in_turns(self.client, [partial(process, results, number) for number in group])
-            finally:
-                for number in filter(results.__contains__, group):
-                    report(results[number])
+            await self._process_group(group, report)
 
-    def _independent_groups(self, numbers: Iterable[int]) -> Iterator[list[int]]:
+    async def _process_group(self, group: _Group, report: Callable[[Processed], object]) -> None:
+        """Process messages that share their reads, their submission, and the commits before and after it."""
+        voted, results = await fetch_definitions(self.client, ISO20022_BYLAW), dict[int, _Result]()
+
+        async def process(number: int, transact: Transact) -> None:
+            results[number] = await self._process(self.inbox.get(number), group[number], voted, transact)
+
+        try:
+            with self.inbox.deferred_commits():
+                await run_in_turns(self.client, [partial(process, number) for number in group], self.inbox.commit)
+        except StorageFailed:
+            results.clear()  # Only stored results are reported.
+            raise
+        finally:
+            for number in filter(results.__contains__, group):
+                report(Processed(results[number].outcome, self.inbox.get(number), results[number].without_effect))
+
+    def _independent_groups(self, numbers: Iterable[int]) -> Iterator[_Group]:
         """Split messages into groups in which none refers to another. One without a TxId, a cancellation, is alone."""
-        group: dict[tuple[str, str], int] = {}
+        group: _Group = {}
+        keys: set[tuple[str, str]] = set()
         for number in numbers:
-            tx_id = account = ""
-            with suppress(Rejected):
-                tx_id, account = identity_of(Envelope.open(self.inbox.body(number)).document)
+            envelope: Envelope | Rejected
+            try:
+                envelope = Envelope.open(self.inbox.body(number))
+                tx_id, account = identity_of(envelope.document)
+            except Rejected as error:
+                envelope, tx_id, account = error, "", ""
             key = normalise_reference(tx_id), account
-            if group and (not tx_id or key in group or len(group) == _MAX_TOGETHER):
-                yield [*group.values()]
-                group = {}
+            if group and (not tx_id or key in keys or len(group) == _MAX_TOGETHER):
+                yield group
+                group, keys = {}, set()
             if tx_id:
-                group[key] = number
+                group[number] = envelope
+                keys.add(key)
             else:
-                yield [number]
+                yield {number: envelope}
         if group:
-            yield [*group.values()]
+            yield group
 
-    async def _process(self, number: int, voted: Sequence[Definition], transact: Transact) -> Processed:
-        message, tx_id, account = self.inbox.get(number), "", b""
+    async def _process(
+        self, message: Message, envelope: Envelope | Rejected, voted: Sequence[Definition], transact: Transact
+    ) -> _Result:
+        tx_id, account = "", b""
         has_place, objection = False, None
         if message.instruction and await self._has_entered(message.instruction):
-            return Processed("duplicate", message)
+            return _Result("duplicate")
         try:
-            envelope = Envelope.open(self.inbox.body(number))
+            if isinstance(envelope, Rejected):
+                raise envelope
             tx_id, named = identity_of(envelope.document)
             await self._look_up([named, message.sender])
             with suppress(Rejected):
@@ -237,7 +265,8 @@ class Gateway:
             objection = self._find_objection(message, envelope, voted)
             envelope.check()
             if envelope.is_cancellation:
-                identifier, is_new = await self._cancel(message, read_cancellation(envelope.document), objection)
+                cancellation = read_cancellation(envelope.document)
+                identifier, is_new = await self._cancel(message, cancellation, transact, objection)
             else:
                 request = read_request(envelope.document)
                 try:
@@ -256,15 +285,14 @@ class Gateway:
                     is_new = await self._enter(message, request, instruct, transact, objection)
         except Rejected as error:
             reason = objection or error
-            return Processed("queued", self.inbox.mark_failed(number, tx_id, account, reason.code, str(reason)))
-        message = self.inbox.mark_entered(number, tx_id, account, identifier)
-        if is_new and tx_id:
-            self.inbox.mark_replaced(message)
-        return (
-            Processed("entered", message, without_effect(envelope.document, has_place=has_place))
-            if is_new
-            else Processed("duplicate", message)
-        )
+            self.inbox.mark_failed(message, tx_id, account, reason.code, str(reason))
+            return _Result("queued")
+        self.inbox.mark_entered(message, tx_id, account, identifier)
+        if not is_new:
+            return _Result("duplicate")
+        if tx_id:
+            self.inbox.mark_replaced(message, tx_id)
+        return _Result("entered", without_effect(envelope.document, has_place=has_place))
 
     def _find_objection(self, message: Message, envelope: Envelope, voted: Sequence[Definition]) -> Rejected | None:
         """Return why the present vote or schemas keep a message from being submitted, if they do.
@@ -329,7 +357,7 @@ class Gateway:
             correction = await correction_if_rejected(self.client, instruct)
             if correction and not self._was_entered(request, instruct.id):
                 operations[0] = correction
-                self.inbox.mark_correction(message.number)
+                self.inbox.mark_correction(message)
             elif await self._is_there(request, instruct):
                 return False
         if objection:
@@ -337,7 +365,7 @@ class Gateway:
                 return False
             raise objection
         # From here on an earlier rejection is no longer true, whether or not the outcome is heard.
-        self.inbox.mark_sent(message.number, request.tx_id)
+        self.inbox.mark_sent(message, request.tx_id)
         outcome = await transact(operations, payer, keypairs)
         while _is_dispensable(operations, outcome):
             del operations[outcome.operation]
@@ -365,7 +393,8 @@ class Gateway:
         sender = identify_sender(sender or self.member, self.keys)
         account = self.names.find_account(sender) if sender else None
         own = await policy_keys(self.client, account) if account else ()
-        keys = [key for name, key in self.keys.items() if sender == name or key.public_key in own]
+        local = by_public_key(self.keys.values())
+        keys = [key for key in (self.keys.get(sender), *map(local.get, own)) if key]
         try:
             return await find_payer_and_keys(self.client, operations, keys, self.names)
         except (InvalidInput, RequestFailed) as error:
@@ -379,14 +408,21 @@ class Gateway:
 
         Within the duplicate window, the node knows without an index.
         """
-        view = self.client.view if query_index else partial(Queries.view, self.client)
         try:
-            await view(InstructionStatement, "instruction", identifier)
+            await Queries.view(self.client, SideStatus, "side_status", identifier)  # Concurrent calls share it.
         except RequestFailed as error:
             if error.code not in ("unknown_instruction", "retired"):
                 raise
-            return error.code == "retired"
+            return error.code == "retired" or (query_index and await self._is_in_history(identifier))
         return True
+
+    async def _is_in_history(self, identifier: bytes) -> bool:
+        try:
+            return await find_instruction(self.client, identifier) is not None
+        except RequestFailed as error:
+            if error.code != "retired":
+                raise
+            return True
 
     async def _is_there(self, request: Request, instruct: Instruct) -> bool:
         """Return whether the ledger has this instruction. Raises Rejected if it has another under this TxId."""
@@ -475,7 +511,9 @@ class Gateway:
                 raise
             return False
 
-    async def _cancel(self, message: Message, request: Cancellation, objection: Rejected | None) -> tuple[bytes, bool]:
+    async def _cancel(
+        self, message: Message, request: Cancellation, transact: Transact, objection: Rejected | None
+    ) -> tuple[bytes, bool]:
         """Return the instruction of a cancellation request, and whether the request is new. See ``_enter``."""
         await self._look_up([request.account])
         account = self._identifiers.account(request.account, "SAFE")
@@ -491,8 +529,8 @@ class Gateway:
             raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=why, code="OTHR")
         if objection:
             raise objection
-        self.inbox.mark_sent(message.number, "")
-        outcome = await self.client.transact([Cancel(found.line.id, actor)], payer, keypairs)
+        self.inbox.mark_sent(message, "")
+        outcome = await transact([Cancel(found.line.id, actor)], payer, keypairs)
         if outcome.ok:
             return found.line.id, True
         found = await self._to_cancel(account, request)

@@ -3,6 +3,9 @@
 A message is on disk before anything is done with it, so after a crash it is either entered or still open. Entering it
 again does no harm: the ledger itself refuses a second instruction for the same message.
 
+A commit waits for the disk, so the messages of a group share one for each step: when they are received, before they are
+submitted, and before their results are reported. The changes of a step wait in memory, and hold no lock meanwhile.
+
 The inbox is an SQLite file in ``messages/`` of the cluster's directory, named after the network. Any number of
 processes may use it at once. ``exceptions`` reads the queue without making a file.
 """
@@ -11,10 +14,11 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, fields
 from hashlib import sha256
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,6 +32,7 @@ FOLDER: Final = "messages"
 MAX_BYTES: Final = 262_144
 """The maximum size of one message."""
 MAX_OPEN: Final = 10_000
+_RECEIVED_PER_COMMIT: Final = 256
 _FORMAT: Final = 1
 _CORRECTION: Final = "corrects a rejected instruction"
 _SENT: Final = "it was sent to the ledger and may have entered; a retry finds out"
@@ -96,11 +101,23 @@ def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
+def _unknown_message_error(number: int) -> InvalidInput:
+    hint = "'p2pledger message queue --all' lists them"
+    return InvalidInput(f"there is no message {number}", hint=hint, code="unknown_message")
+
+
 class Inbox:
-    """The stored messages. Each change is durable when its method returns. Raises StorageFailed for a disk error."""
+    """The stored messages. Raises StorageFailed for a disk error.
+
+    Each change is durable when its method returns, except within ``deferred_commits``.
+    """
 
     def __init__(self, directory: Path, network_id: bytes) -> None:
         self.path = inbox_path(directory, network_id)
+        self._deferring = 0
+        self._pending: list[tuple[str, tuple[object, ...]]] = []
+        self._pending_keys: set[int | str | bytes] = set()
+        """The numbers, TxIds and instructions whose lookups the pending changes affect."""
         with self._errors():
             if not self.path.exists():
                 self.path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -130,36 +147,96 @@ class Inbox:
     def _select(self, condition: str, *values: object) -> list[Message]:
         return [Message(*row) for row in self._run(f"{_SELECT} WHERE {condition}", *values)]
 
+    @contextmanager
+    def _transaction(self) -> Iterator[None]:
+        with self._errors(), self._file:
+            self._file.execute("BEGIN IMMEDIATE")
+            yield
+
+    @contextmanager
+    def deferred_commits(self) -> Iterator[None]:
+        """Let the ``mark_`` methods wait for ``commit`` or the block's end. A lookup that they affect commits first."""
+        self._deferring += 1
+        try:
+            yield
+        finally:
+            self._deferring -= 1
+            self.commit()
+
+    def commit(self) -> None:
+        """Make the pending changes durable, all or none."""
+        pending, self._pending, self._pending_keys = self._pending, [], set()
+        if pending:
+            with self._transaction():
+                for sql, values in pending:
+                    self._file.execute(sql, values)
+
+    def _change(self, message: Message, keys: tuple[str | bytes, ...], sql: str, *values: object) -> None:
+        """Update a message as it was read. ``keys`` are its new TxId and instruction."""
+        self._pending.append((sql, values))
+        self._pending_keys.update((message.number, message.tx_id, message.instruction, *keys))
+        if not self._deferring:
+            self.commit()
+
+    def _commit_if_pending(self, key: int | str | bytes) -> None:
+        if key in self._pending_keys:
+            self.commit()
+
     def receive(self, body: bytes, source: str, sender: str = "", account: bytes = b"") -> Message:
-        """Store a message, or return the same sender's identical one. Raises InvalidInput ``queue_full``.
+        """Store one message like ``receive_all``, and return it."""
+        [number] = self.receive_all([(body, source)], sender, account)
+        return self.get(number)
+
+    def receive_all(self, messages: Iterable[tuple[bytes, str]], sender: str = "", account: bytes = b"") -> list[int]:
+        """Store messages, each given with its source, and return their numbers. An identical one keeps its number.
 
         An oversized message is truncated to one byte above the limit, so that it is still recognised as too long.
+        Raises InvalidInput ``queue_full``; the messages before that one are stored.
         """
-        body = body[: MAX_BYTES + 1]
-        digest = sha256(body).digest()
-        self._run(
-            "INSERT OR IGNORE INTO messages (received_ms, source, sender, account, digest, body) "
-            "SELECT ?, ?, ?, ?, ?, ? WHERE (SELECT count(*) FROM messages WHERE status = 'open') < ?",
-            *(_now_ms(), source, sender, account, digest, body, MAX_OPEN),
-        )
-        for message in self._select("digest = ? AND sender = ?", digest, sender):
-            return message
-        why, hint = f"{MAX_OPEN:,} messages are open", "Retry or dismiss some: p2pledger message queue"
-        raise InvalidInput(f"{source} was not accepted", why=why, hint=hint, code="queue_full")
+        numbers, remaining = list[int](), iter(messages)
+        while page := list(islice(remaining, _RECEIVED_PER_COMMIT)):
+            stored = self._store(page, sender, account)
+            if len(stored) < len(page):
+                why, hint = f"{MAX_OPEN:,} messages are open", "Retry or dismiss some: p2pledger message queue"
+                raise InvalidInput(f"{page[len(stored)][1]} was not accepted", why=why, hint=hint, code="queue_full")
+            numbers += stored
+        return numbers
+
+    def _store(self, page: list[tuple[bytes, str]], sender: str, account: bytes) -> list[int]:
+        """Store messages in one commit until the queue is full, and return their numbers."""
+        insert = "INSERT INTO messages (received_ms, source, sender, account, digest, body) VALUES (?, ?, ?, ?, ?, ?)"
+        numbers = []
+        with self._transaction():
+            [(open_count,)] = self._run("SELECT count(*) FROM messages WHERE status = 'open'")
+            for whole, source in page:
+                body = whole[: MAX_BYTES + 1]
+                digest = sha256(body).digest()
+                if same := self._run("SELECT number FROM messages WHERE digest = ? AND sender = ?", digest, sender):
+                    numbers.append(same[0][0])
+                elif open_count < MAX_OPEN:
+                    values = _now_ms(), source, sender, account, digest, body
+                    numbers.append(self._file.execute(insert, values).lastrowid)
+                    open_count += 1
+                else:
+                    break
+        return numbers
 
     def get(self, number: int) -> Message:
         """Return a message by its number. Raises InvalidInput ``unknown_message``."""
+        self._commit_if_pending(number)
         for message in self._select("number = ?", number) if 0 < number < 2**63 else ():
             return message
-        hint = "'p2pledger message queue --all' lists them"
-        raise InvalidInput(f"there is no message {number}", hint=hint, code="unknown_message")
+        raise _unknown_message_error(number)
 
     def body(self, number: int) -> bytes:
         """Return a message's bytes as they were received."""
-        return bytes(self._run("SELECT body FROM messages WHERE number = ?", self.get(number).number)[0][0])
+        for (body,) in self._run("SELECT body FROM messages WHERE number = ?", number) if 0 < number < 2**63 else ():
+            return bytes(body)
+        raise _unknown_message_error(number)
 
     def messages(self, *, with_closed: bool = False) -> Iterator[Message]:
         """Return the open messages, or all, oldest first. A slow reader holds no lock."""
+        self.commit()
         after, which = 0, "" if with_closed else "status = 'open' AND"
         while page := self._select(f"{which} number > ? ORDER BY number LIMIT 1000", after):
             yield from page
@@ -167,51 +244,52 @@ class Inbox:
 
     def named(self, tx_id: str) -> list[Message]:
         """Return the messages with this TxId, oldest first."""
+        self._commit_if_pending(tx_id)
         return self._select("tx_id = ? AND tx_id != '' ORDER BY number", tx_id)
 
     def origin_of(self, instruction: bytes) -> Message | None:
         """Return the message that became an instruction, or the last one that corrected it after a rejection."""
+        self._commit_if_pending(instruction)
         order = "iif(note = ?, -number, number)"
         found = self._select(f"instruction = ? AND tx_id != '' ORDER BY {order} LIMIT 1", instruction, _CORRECTION)
         return next(iter(found), None)
 
-    def mark_correction(self, number: int) -> None:
+    def mark_correction(self, message: Message) -> None:
         """Record that a message corrects a rejected side. This counts once the message has entered."""
-        self._run("UPDATE messages SET note = ? WHERE number = ?", _CORRECTION, number)
+        self._change(message, (), "UPDATE messages SET note = ? WHERE number = ?", _CORRECTION, message.number)
 
-    def mark_sent(self, number: int, tx_id: str) -> None:
-        """Record that a message is about to be submitted."""
-        self._run(
+    def mark_sent(self, message: Message, tx_id: str) -> None:
+        """Record that a message is about to be submitted. Call ``commit`` before that."""
+        sql = (
             "UPDATE messages SET status = 'open', code = '', tx_id = ?, changed_ms = ?, instruction = x'', "
-            "reason = ? WHERE number = ?",
-            *(tx_id, _now_ms(), _SENT, number),
+            "reason = ? WHERE number = ?"
         )
+        self._change(message, (tx_id,), sql, tx_id, _now_ms(), _SENT, message.number)
 
-    def mark_entered(self, number: int, tx_id: str, account: bytes, instruction: bytes) -> Message:
+    def mark_entered(self, message: Message, tx_id: str, account: bytes, instruction: bytes) -> None:
         """Record that a message is on the ledger."""
-        self._run(
+        sql = (
             "UPDATE messages SET status = 'entered', code = '', reason = '', attempts = attempts + 1, changed_ms = ?, "
-            "tx_id = ?, account = iif(sender = '', ?, account), instruction = ? WHERE number = ?",
-            *(_now_ms(), tx_id, account, instruction, number),
+            "tx_id = ?, account = iif(sender = '', ?, account), instruction = ? WHERE number = ?"
         )
-        return self.get(number)
+        self._change(message, (tx_id, instruction), sql, _now_ms(), tx_id, account, instruction, message.number)
 
-    def mark_replaced(self, by: Message) -> None:
-        """Close the earlier rejected messages of the same account and TxId, which this one corrects."""
-        self._run(
-            "UPDATE messages SET status = 'replaced', changed_ms = ?, note = ? "
-            "WHERE tx_id = ? AND account = ? AND number < ? AND status = 'open' AND code != ''",
-            *(_now_ms(), f"by message {by.number}", by.tx_id, by.account, by.number),
+    def mark_replaced(self, by: Message, tx_id: str) -> None:
+        """Close the earlier rejected messages of the same account and TxId, which an entered one corrects."""
+        sql = (
+            "UPDATE messages INDEXED BY by_tx_id SET status = 'replaced', changed_ms = ?1, note = ?2 "
+            "WHERE tx_id = ?3 AND number < ?4 AND status = 'open' AND code != '' "
+            "AND account = (SELECT account FROM messages WHERE number = ?4)"
         )
+        self._change(by, (tx_id,), sql, _now_ms(), f"by message {by.number}", tx_id, by.number)
 
-    def mark_failed(self, number: int, tx_id: str, account: bytes, code: str, reason: str) -> Message:
+    def mark_failed(self, message: Message, tx_id: str, account: bytes, code: str, reason: str) -> None:
         """Record why a message failed, and keep it in the exceptions queue or return it there."""
-        self._run(
+        sql = (
             "UPDATE messages SET status = 'open', code = ?, reason = ?, attempts = attempts + 1, changed_ms = ?, "
-            "tx_id = ?, account = iif(sender = '', ?, account), instruction = x'' WHERE number = ?",
-            *(code, reason[:_MAX_REASON], _now_ms(), tx_id, account, number),
+            "tx_id = ?, account = iif(sender = '', ?, account), instruction = x'' WHERE number = ?"
         )
-        return self.get(number)
+        self._change(message, (tx_id,), sql, code, reason[:_MAX_REASON], _now_ms(), tx_id, account, message.number)
 
     def dismiss(self, number: int, note: str) -> Message:
         """Remove an open message from the queue, but keep it stored. Raises InvalidInput ``not_open`` for any other."""

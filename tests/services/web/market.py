@@ -118,6 +118,6 @@ def play(cluster: sync.Cluster) -> None:
     ledger.do("cast_vote", by="CCDC", proposal=proposal.id, ranking=[1]).check()
     with closing(Inbox(cluster.directory, load_genesis(cluster.directory).network_id)) as inbox:
         for name in ("MSG-1", "MSG-2"):
-            number = inbox.receive(name.encode(), f"/incoming/{name}.xml").number
-            inbox.mark_failed(number, name, genesis_account_id("broker-2"), "DSEC", f"there is no security {MARKUP}")
+            stored = inbox.receive(name.encode(), f"/incoming/{name}.xml")
+            inbox.mark_failed(stored, name, genesis_account_id("broker-2"), "DSEC", f"there is no security {MARKUP}")
     cluster.advance(timedelta(days=1))
