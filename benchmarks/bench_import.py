@@ -1,8 +1,18 @@
 """Measures ``p2pledger import`` into a new local cluster: elapsed time, processor time and peak memory.
 
     python benchmarks/bench_import.py --trades 100000 [--xlsx] [--kills 3] [--again]
+    python benchmarks/bench_import.py --bulk [PART...] [--scale 0.1]
 
 Afterwards it counts each reference on the ledger. The exit code is 1 unless each is there exactly once.
+
+``--bulk`` instead times bulk work against a yardstick, at two sizes, beside one validator and its index:
+
+    keys      `holdings` and a dry run of one trade beside many key files, and without them
+    parties   a dry run of new parties, after the command's start
+    holders   `asset holders --csv`, and `party list --csv`
+    messages  `message in` of sese.023, and as many sides from CSV; their status advices, and a single one
+    blotter   a dry run of 1,000 new sides beside the firm's earlier ones, and on an empty ledger
+    past      `holdings(at=)` in the library, and without `at=`
 """
 
 from __future__ import annotations
@@ -16,12 +26,19 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
+from random import choice
+from statistics import median
+from timeit import timeit
 
 from p2pledger.lab.bench.interruption import run_script
 
 COMMAND = (sys.executable, "-m", "p2pledger")
+BULK_PARTS = ("keys", "parties", "holders", "messages", "blotter", "past")
+BOND = "CND100000017@CSDC"
+TRADE_COLUMNS = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
+OWN_SIDES = ("--own-side", "--party", "broker-3")
 
 
 def p2pledger(*arguments: object) -> None:
@@ -87,7 +104,7 @@ def own_side_import_s(command: Sequence[str], count: int) -> float:
     with tempfile.TemporaryDirectory() as folder:
         file, cluster = Path(folder, "trades.csv"), ("-d", f"{folder}/cluster")
         with file.open("w", encoding="utf-8") as lines:
-            print("reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency", file=lines)
+            print(TRADE_COLUMNS, file=lines)
             for number in range(count):
                 sides = ("broker-1", f"broker-{2 + number % 7}")[:: 1 if number % 2 else -1]
                 quantity = 1 + number % 50
@@ -112,6 +129,119 @@ def own_side_import_s(command: Sequence[str], count: int) -> float:
     return elapsed_s
 
 
+class BulkWork:
+    """The parts of ``--bulk``. Each prints its times at a tenth of its size, and at the whole."""
+
+    def __init__(self, folder: Path, scale: float) -> None:
+        self._folder, self._directory, self._scale = folder, folder / "cluster", scale
+
+    def measure(self, part: str) -> None:
+        """Run one part on a new cluster."""
+        self._time("cluster", "up", "--detach", "--no-explorer", "--index", "-n", 1, "--seed", 7)
+        try:
+            getattr(self, part)()
+        finally:
+            self._time("cluster", "down")
+
+    def _time(self, *arguments: object, repeat: int = 1) -> float:
+        times_s = []
+        for _ in range(repeat):
+            began_s = time.perf_counter()
+            command = [*COMMAND, *map(str, arguments), "-d", str(self._directory)]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            times_s.append(time.perf_counter() - began_s)
+            if done.returncode:
+                sys.exit(f"bench_import: {done.stderr[-1_000:]}{done.stdout[-1_000:]}")
+        return median(times_s)
+
+    def _sizes(self, whole: int) -> tuple[int, int]:
+        return int(whole * self._scale) // 10, int(whole * self._scale)
+
+    def _table(self, name: str, header: str, rows: Iterable[str]) -> Path:
+        (path := self._folder / f"{name}.csv").write_text("\n".join([header, *rows]), encoding="utf-8")
+        return path
+
+    def _investors(self, numbers: range) -> Path:
+        return self._table("parties", "name,roles,country", (f"Investor {each},investor,GB" for each in numbers))
+
+    def _sides(self, prefix: str, count: int, *, days_ago: int = 0) -> Path:
+        traded, due = (time.strftime("%F", time.gmtime(time.time() + days * 86_400)) for days in (-days_ago, 7))
+        terms = f"{traded},{due},broker-3,broker-4,{BOND}"
+        rows = (f"{prefix}-{each},{terms},{1 + each % 50},{100 + each}.50,CNY@ICBC" for each in range(count))
+        return self._table("trades", TRADE_COLUMNS, rows)
+
+    def keys(self) -> None:
+        from p2pledger.client.access.keyfiles import development_keypair
+
+        def time_commands() -> tuple[float, float]:
+            dry_run = "import", self._sides("T", 1), "--dry-run"
+            return self._time("holdings", "broker-1", repeat=5), self._time(*dry_run, repeat=5)
+
+        without, made = time_commands(), 0
+        for count in self._sizes(100_000):
+            for number in range(made, made := count):  # Unlike ``KeyFile.save``, this does not wait for the disk.
+                name, key = f"Investor {number}", development_keypair(7, "member", str(number))
+                values = {"name": name, "public_key": key.public_key.hex(), "secret_seed": key.seed.hex()}
+                text = json.dumps({"schema": "p2pledger.key/1", **values})
+                (self._directory / "keys" / f"{name}.json").write_text(text, encoding="utf-8")
+            time.sleep(2)  # The index does not trust a folder that has just changed.
+            print(f"the first command beside {count:,} key files: {self._time('holdings', 'broker-1'):.2f} s")
+            for what, ours_s, theirs_s in zip(("holdings", "a dry run"), time_commands(), without, strict=True):
+                compare(f"{what} beside {count:,} key files", ours_s, "without them", theirs_s)
+
+    def parties(self) -> None:
+        start_s = self._time("import", self._investors(range(1)), "--dry-run", repeat=3)
+        for count in self._sizes(100_000):
+            elapsed_s = self._time("import", self._investors(range(count)), "--dry-run") - start_s
+            print(f"a dry run of {count:,} new parties: {elapsed_s:.2f} s, or {elapsed_s / count * 1e6:.0f} us each")
+
+    def holders(self) -> None:
+        made = 0
+        for count in self._sizes(20_000):
+            new = range(made, made := count)
+            held = self._table("holdings", "party,instrument,quantity", (f"Investor {x},{BOND},1" for x in new))
+            self._time("import", self._investors(new), held, "--timeout", 600)
+            ours_s = self._time("asset", "holders", BOND, "--csv", repeat=3)
+            compare(f"{count:,} holders", ours_s, "for as many parties", self._time("party", "list", "--csv", repeat=3))
+
+    def messages(self) -> None:
+        from p2pledger.services.iso20022.example import example
+
+        one = example(time.strftime("%F", time.gmtime())).decode().partition("?>")[2]
+        for count in self._sizes(2_000):
+            names = [f"S-{count}-{each}" for each in range(count)]
+            documents = (one.replace("SELL-1", name).replace("TRADE-1", f"C{name}") for name in names)
+            (file := self._folder / "messages.xml").write_text(f"<Batch>{''.join(documents)}</Batch>", encoding="utf-8")
+            ours_s = self._time("message", "in", file, "--as", "broker-1")
+            theirs_s = self._time("import", self._sides(f"R-{count}", count), *OWN_SIDES)
+            compare(f"{count:,} sese.023", ours_s, "for as many sides from CSV", theirs_s)
+            ours_s = self._time("message", "out", "status", *names, "--folder", self._folder)
+            compare(f"{count:,} status advices", ours_s, "for one", self._time("message", "out", "status", names[0]))
+
+    def blotter(self) -> None:
+        def time_check() -> float:
+            return self._time("import", self._sides("NEW", 1_000), *OWN_SIDES, "--dry-run", repeat=3)
+
+        empty_s, made = time_check(), 0
+        for count in self._sizes(200_000):
+            self._time("import", self._sides(f"H-{count}", count - made, days_ago=1), *OWN_SIDES, "--timeout", 600)
+            compare(f"1,000 new sides beside {(made := count):,}", time_check(), "on an empty ledger", empty_s)
+
+    def past(self) -> None:
+        from p2pledger import sync
+
+        with sync.connect(self._directory, member="broker-1") as ledger:
+            for count in self._sizes(2_000):
+                heights = [ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check().height for _ in range(10)]
+                ours_s = timeit(lambda: ledger.holdings("broker-1", at=choice(heights)), number=count)  # noqa: B023
+                theirs_s = timeit(lambda: ledger.holdings("broker-1"), number=count)
+                compare(f"{count:,} calls of holdings(at=)", ours_s, "without at=", theirs_s)
+
+
+def compare(what: str, ours_s: float, yardstick: str, theirs_s: float) -> None:
+    print(f"{what}: {ours_s:.2f} s, {theirs_s:.2f} s {yardstick}, {ours_s / theirs_s:.1f} x", flush=True)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--trades", type=int, default=100_000)
@@ -120,7 +250,14 @@ def main() -> int:
     parser.add_argument("--no-index", action="store_true", help="a cluster without the index that statements need")
     parser.add_argument("--kills", type=int, default=0, help="kill the import so many times with SIGKILL")
     parser.add_argument("--again", action="store_true", help="also measure a second run, which enters nothing")
+    parser.add_argument("--bulk", nargs="*", choices=BULK_PARTS, help="time these parts instead, or all")
+    parser.add_argument("--scale", type=float, default=1.0, help="multiplies the sizes of --bulk")
     options = parser.parse_args()
+    if options.bulk is not None:
+        for part in options.bulk or BULK_PARTS:
+            with tempfile.TemporaryDirectory() as folder:
+                BulkWork(Path(folder), options.scale).measure(part)
+        return 0
     with tempfile.TemporaryDirectory() as folder:
         files, directory = Path(folder, "market.xlsx" if options.xlsx else "market"), Path(folder, "cluster")
         write = f"from p2pledger.services.importing import write_sample; write_sample({str(files)!r}, {options.trades})"
