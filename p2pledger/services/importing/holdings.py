@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Final
 
 from p2pledger.client.api.outcomes import Outcome
@@ -29,6 +30,10 @@ _CHANGED: Final = (
 )
 
 
+def _marker_account(marker: Open) -> bytes:
+    return opened_account_id(marker.opener, marker.salt, marker.policy.values())
+
+
 class Holdings:
     """The opening holdings of an import. After ``check``, a row's data are its account, asset and units."""
 
@@ -45,7 +50,20 @@ class Holdings:
         return {row.data[:2]: row.data[2] for row in self._staging.rows("holdings", *states)}
 
     async def check(self) -> None:
-        await self._staging.check("holdings", self._check)
+        await self._staging.check("holdings", self._check, self._prefetch)
+        await self._market.prefetch(())  # Later checks must see what other imports have entered since.
+
+    async def _prefetch(self, page: list[Row]) -> None:
+        """Read the policies and the markers that the rows' checks will probably ask for."""
+        market = self._market
+        accounts = market.accounts_without_policy(row.data[0] for row in page)
+        for party, code, quantity, *_ in (row.data for row in page):
+            account, line = market.known_account(party), market.sole_asset(code)
+            if account and line and market.absent.isdisjoint((account, line.asset)):
+                with suppress(BadCell, ValueError):
+                    markers = opening_operations(line.issuer, account, line.asset, units("quantity", quantity, line))
+                    accounts += map(_marker_account, markers[:2])
+        await market.prefetch(accounts)
 
     def warnings(self) -> Iterator[str]:
         """Yield warnings about the accepted rows whose numbers do not confirm their quantities."""
@@ -154,7 +172,7 @@ class Holdings:
         for_any, for_amount, _ = opening_operations(issuer, account, asset, amount or 0)
         marker = for_any if amount is None else for_amount
         try:
-            await market.client.party(opened_account_id(issuer, marker.salt, marker.policy.values()))
+            await market.party(_marker_account(marker))
         except RequestFailed as error:
             if error.code != "unknown_account":
                 raise

@@ -120,7 +120,6 @@ class Search:
         """The holdings that the corrected trades change."""
         self.due_links: dict[int, bytes] = {}
         """The rows that an import has linked to a due trade without a calendar, each with its account in that trade."""
-        self._own = set(market.own)
         self.lacks_history = False
         """Whether trades have retired from the ledger's state, and no index is available to look them up."""
         self._retired_ms = -1
@@ -301,6 +300,9 @@ class Search:
         self._note_seen(trade, *(key for key, version in versions.items() if version))
         for _, each in found if trade.own else ():
             await self._market.read_policy(each.line.by)
+        for _, each in found:
+            named = each.line.by, each.line.counterparty, *(one.account for one in each.participants)
+            await self._market.identify_own({*filter(None, named), self._market.firm(each.line.by)})
         pairs = {each.line.id: each.pair for _, each in found}
         found = [one for one in found if pairs.get(one[1].pair, one[1].line.id) == one[1].line.id]  # No linked sides.
         for requested, each in sorted(
@@ -380,9 +382,9 @@ class Search:
         """
         line = found.line
         if version is not None:
-            known = {*self._own, *(trade.seller, trade.buyer) * bool(trade.action)}
+            named = (trade.seller, trade.buyer) * bool(trade.action)
             firms = line.by, self._market.firm(line.by), line.counterparty
-            if version % 2 or line.by == trade.seller or not known.isdisjoint(firms):
+            if version % 2 or line.by == trade.seller or any(x in named or self._market.is_own(x) for x in firms):
                 return not version % 2 and bool(found.legs)
         is_buyers_side = (
             line.by == trade.buyer
@@ -461,7 +463,7 @@ class Search:
             cancellers = tuple(each.account for each in found.participants if not each.wants_to_cancel)
             if found.line.matching != "matched":
                 cancellers = (found.line.by,)
-            is_held = any(each.holds and each.account in self._own for each in found.participants)
+            is_held = any(each.holds and self._market.is_own(each.account) for each in found.participants)
             plan = Plan(booked, "cancel", plan.was, found.line.id, everybody, cancellers, is_held)
         for account in (booked.seller, booked.buyer, *plan.participants):
             await self._market.read_policy(account)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
 from typing import Final, TypeAlias
+
+import trio
 
 from p2pledger.client.access.remote import RemoteNetwork, TableReader, table_rows
 from p2pledger.client.api.client import Client
@@ -26,20 +28,30 @@ from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.conditions.retired import Horizon
+from p2pledger.market.features.drafts.rules import AccountDraft
 from p2pledger.market.reading.days import calendar_of, settlement_day
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.key_rings import KeyRing, by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import Describe
 from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
 from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, Tier
-from p2pledger.primitives.names import AssetKind, asset_text, genesis_account_id, match_known_name, suggest_name
+from p2pledger.primitives.names import (
+    AssetKind,
+    NameTable,
+    asset_text,
+    genesis_account_id,
+    match_known_name,
+    suggest_name,
+)
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.directory import DirectoryLine
 from p2pledger.primitives.responses.labels import security_label
 from p2pledger.primitives.responses.netting import NetLine
-from p2pledger.primitives.responses.queries import AssetLine
+from p2pledger.primitives.responses.queries import AssetLine, PartyAnswer
 from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.services.face_values import face_value_of, fetch_face_values, load_face_values
@@ -55,6 +67,7 @@ _COUNTED_CLASSES: Final = ("E", "C", "R")
 """The CFI categories that are quoted in units: equities, funds and rights (ISO 10962)."""
 _PAGE: Final = 1_000
 _MAX_SUGGESTIONS: Final = 200
+_READS_IN_FLIGHT: Final = 32
 
 
 class Market:
@@ -77,12 +90,19 @@ class Market:
         self.bad_names: set[str] = set()
         """The parties and instruments whose own rows have a problem."""
         self.own: list[bytes] = []
-        """The parties whose keys are in the directory: first depositories and other founders, last customers."""
+        """The parties whose keys are in the directory: first depositories and other founders, last customers.
+
+        Of very many it may list only a part (``_find_own``). ``is_own`` also knows the others.
+        """
+        self._own: set[bytes] = set()
+        self._lists_all_own = True
+        self._identified: set[bytes] = set()
         self.now_ms = self.rules_version = self.horizon_day = self.fee = 0
         self.reads_all = True
         self._names = Names()
-        self._accounts: dict[str, bytes] = {}
-        self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
+        self._accounts = NameTable[bytes]()
+        self.keypairs = by_public_key(remote.consortium.member_keys.values())
+        self._prefetched: dict[bytes, PartyAnswer | RequestFailed] = {}
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
         self._owners: dict[bytes, Owner] = {}
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
@@ -125,13 +145,66 @@ class Market:
         with suppress(RequestFailed):  # If it is hidden, the ledger still refuses what is too old.
             if row := (await client.row(Horizon.table, Horizon.key())).value:
                 self.horizon_day = Horizon.decode(row).day
-        founders = {member.account for member in client.genesis.members}
-        named = (self._names.find_account(name) for name in self.remote.consortium.member_keys)
-        own = [await self.read_policy(one) for one in dict.fromkeys(named) if one is not None and one in self.parties]
-        own = list(filter(self.keys_of, own))
-        self.own = sorted(
-            own, key=lambda x: ("depository" not in self.parties[x].roles, self.is_end_customer(x), x not in founders)
-        )
+        await self._find_own()
+
+    async def _find_own(self) -> None:
+        """Find the local parties. Beside very many keys, the files must decide the cost, and not the keys.
+
+        An import needs two kinds of local party that its files may not name: a firm that pays and sponsors, and those
+        with drafts, which may be earlier versions of its rows. It looks for the firm among the founders, the keepers
+        and the institution, and reads the ledger's drafts. If that finds no firm, or drafts are hidden, it tries every
+        key.
+        """
+        keys, institution = self.remote.consortium.member_keys, self.remote.institution
+        if isinstance(keys, KeyRing) and self.reads_all:
+            await self.look_up(self.keepers.values())
+            firms = {member.name for member in self.client.genesis.members}
+            firms.update(map(self.name, self.keepers.values()), [institution.card.name] if institution else [])
+            await self._set_own_by_names(sorted(filter(keys.__contains__, firms), key=lambda name: f"{name}.json"))
+            if not all(map(self.is_end_customer, self.own)):
+                self._lists_all_own = False
+                with_drafts = await fetch_draft_accounts(self.client)
+                await self.identify_own(with_drafts)
+                self._set_own([*self.own, *filter(self.is_own, sorted(with_drafts - self._own))])
+                return
+        await self._set_own_by_names(list(keys))
+
+    async def _set_own_by_names(self, key_names: Sequence[str]) -> None:
+        await self.look_up(key_names)
+        named = [each for each in dict.fromkeys(map(self._account_of_key_name, key_names)) if each in self.parties]
+        await self._read_policies(named)
+        founders = {member.account for member in self.client.genesis.members}
+
+        def rank(account: bytes) -> tuple[bool, ...]:
+            return (
+                "depository" not in self.parties[account].roles,
+                self.is_end_customer(account),
+                account not in founders,
+            )
+
+        self._set_own(sorted(filter(self.keys_of, named), key=rank))
+
+    def _account_of_key_name(self, name: str) -> bytes:
+        """Like ``Names.find_account``, which searches all parties for each key that an interrupted import has left."""
+        if is_reserved_spelling(name):
+            return self._names.find_account(name) or b""
+        return self.find_party(name) or genesis_account_id(name)
+
+    def _set_own(self, accounts: list[bytes]) -> None:
+        self.own, self._own = accounts, set(accounts)
+
+    def is_own(self, account: bytes) -> bool:
+        """Return whether a party's keys are in the directory. Call ``read_policy`` or ``identify_own`` first."""
+        if self._lists_all_own or account in self._own:
+            return account in self._own
+        return account in self.parties and account not in self.absent and bool(self._signing.get(account))
+
+    async def identify_own(self, accounts: Collection[bytes]) -> None:
+        """Prepare ``is_own`` for accounts that the files may not name."""
+        if not self._lists_all_own and (new := sorted(set(accounts) - self._identified)):
+            await self.look_up(new)
+            await self._read_policies([each for each in new if each in self.parties])
+            self._identified.update(new)
 
     def is_end_customer(self, account: bytes) -> bool:
         """Return whether an account is a party that only invests or issues, so that a broker may keep its key."""
@@ -139,7 +212,7 @@ class Market:
 
     async def _load_parties(self) -> None:
         self._names = await fetch_all_names(self.client)
-        self._accounts = _unshadowed_accounts(self._names)
+        self._accounts = NameTable(_unshadowed_accounts(self._names))
         directory = (await fetch_all_pages(self.client.directory)).statement
         self.parties.update((line.account, line) for line in directory.lines if line.name)
 
@@ -164,7 +237,7 @@ class Market:
                 self._signing[account] = tuple(self.keypairs[key] for key in held)
                 if is_clerk := not policy.satisfied_by(held):  # A request carries only the firm's signature.
                     self._signing |= dict.fromkeys(self.own, ())
-                self.own = [account] if is_clerk else [account, *self.own]
+                self._set_own([account] if is_clerk else [account, *self.own])
                 return is_clerk
         return False
 
@@ -329,6 +402,11 @@ class Market:
     def register_calendar(self, asset: bytes) -> CalendarRow:
         return self._register_calendars[asset[12:]]
 
+    def sole_asset(self, code: str) -> AssetLine | None:
+        """Return the asset that an ISIN or currency names without doubt. Unlike ``asset``, it reports nothing."""
+        found = self._by_code.get(code, [])
+        return self.assets[found[0]] if len(found) == 1 else None
+
     def has_asset(self, code: str) -> bool:
         return bool(self._by_code.get(code))
 
@@ -370,12 +448,35 @@ class Market:
         """
         if account not in self._signing:
             await self.look_up([account])
-            policy = Policy.decode((await self.client.party(account)).policy)
+            policy = Policy.decode((await self.party(account)).policy)
             held = [key for key, _ in policy.keys if key in self.keypairs]
             self._signing[account] = tuple(self.keypairs[key] for key in held) if policy.satisfied_by(held) else ()
             if account not in self.parties:
                 await self._read_owner(account, held)
         return account
+
+    async def _read_policies(self, parties: Sequence[bytes]) -> None:
+        for start in range(0, len(parties), _PAGE):
+            await self.prefetch(each for each in parties[start : start + _PAGE] if each not in self._signing)
+            for account in parties[start : start + _PAGE]:
+                await self.read_policy(account)
+
+    async def prefetch(self, accounts: Iterable[bytes]) -> None:
+        """Read these accounts in few requests. Each answer serves one call of ``party``, until the next prefetch."""
+        wanted = [each for each in dict.fromkeys(accounts) if each and each not in self.absent]
+        replies = await self.client.read_shared(PartyAnswer, [("party", (account,)) for account in wanted])
+        self._prefetched = dict(zip(wanted, replies, strict=True))
+
+    def accounts_without_policy(self, names: Iterable[str]) -> list[bytes]:
+        """Return the accounts whose policies ``account`` would read for these names."""
+        return [each for each in map(self.known_account, set(names)) if each not in self._signing]
+
+    async def party(self, account: bytes) -> PartyAnswer:
+        """Like ``Client.party``, but use a prefetched answer."""
+        reply = self._prefetched.pop(account, None) or await self.client.party(account)
+        if isinstance(reply, RequestFailed):
+            raise reply
+        return reply
 
     async def _read_owner(self, account: bytes, held: Collection[bytes]) -> None:
         try:
@@ -437,15 +538,22 @@ class Market:
 
         The other units are encumbered, or are the net cash that settled trades have booked to an open netting cycle.
         """
-        found = {}
-        for account in accounts:
-            try:
-                lines = () if account in self.absent else (await self.client.holdings(account)).lines
-            except RequestFailed as error:
-                if error.code != "not_entitled":
-                    raise
-                continue
-            found.update({(account, line.asset): (line.free, line.locked) for line in lines})
+        found: dict[Position, tuple[int, int]] = {}
+        remaining, errors = iter([each for each in accounts if each not in self.absent]), list[P2PLedgerError]()
+
+        async def read_remaining() -> None:
+            while not errors and (account := next(remaining, None)):
+                try:
+                    lines = (await self.client.holdings(account)).lines
+                    found.update({(account, line.asset): (line.free, line.locked) for line in lines})
+                except P2PLedgerError as error:
+                    errors.extend([error] if error.code != "not_entitled" else [])
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(min(len(accounts), _READS_IN_FLIGHT if self.reads_all else 1)):  # A guest may send few.
+                nursery.start_soon(read_remaining)
+        if errors:
+            raise errors[0]
         for net in await self._booked_cash():
             if net.account in accounts:
                 free, other = found.get((net.account, net.asset), (0, 0))
@@ -461,6 +569,12 @@ class Market:
                 if not (after := page.next):
                     break
         return lines
+
+
+async def fetch_draft_accounts(client: Client) -> set[bytes]:
+    """Return the accounts that have posted one of the ledger's drafts, or are asked to sign one."""
+    rows = await rows_of_kind(client, AccountDraft.table, AccountDraft.prefix())
+    return {key[1:33] for key in rows}
 
 
 def _or_remedy(suggestion: str, remedy: str) -> str:
@@ -513,8 +627,7 @@ class PartialMarket(Market):
         return self._names
 
     async def _load_parties(self) -> None:
-        founders = [member.account for member in self.client.genesis.members]
-        await self.look_up([*founders, *self.remote.consortium.member_keys])
+        await self.look_up([member.account for member in self.client.genesis.members])
 
     async def look_up(self, keys: Iterable[str | bytes], leis: Iterable[str] = ()) -> None:
         keys = [key for key in keys if key and key not in self.parties]
@@ -524,7 +637,7 @@ class PartialMarket(Market):
             return
         new, old = await fetch_names(self.client, (), keys), self._names
         self._names = replace(new, accounts={**new.accounts, **old.accounts}, imitated={*new.imitated, *old.imitated})
-        self._accounts = _unshadowed_accounts(new) | self._accounts
+        self._accounts = NameTable(_unshadowed_accounts(new) | self._accounts)
 
     async def account(self, column: str, name: str) -> bytes:
         if not (name in self._accounts or name in self.bad_names or name in self._looked_up):

@@ -132,7 +132,7 @@ class Sender:
                         self._posted[bytes.fromhex(line.salt)].append(line)
                         self._open[account] += line.status == "open"
                     elif line.status == "open" and line.about[0] in ("instruct", "register_account", "register_party"):
-                        if line.by not in self._market.own and account in (*line.signed, *line.missing):
+                        if not self._market.is_own(line.by) and account in (*line.signed, *line.missing):
                             self._asked[bytes.fromhex(line.salt)].append(replace(line, missing=(account,)))
                 if not (after := page.next):
                     break
@@ -223,7 +223,7 @@ class Sender:
                 return None
         if not missing:
             return job
-        posters = [account for account in here if account in market.own] or market.own[:1]  # Those that ``load`` asks.
+        posters = list(filter(market.is_own, here)) or market.own[:1]  # Those that ``load`` asks.
         by = next((account for account in posters if self._open[account] < MAX_OPEN), None)
         if by is None:
             self._staging.mark(job.row, State.WAITING)

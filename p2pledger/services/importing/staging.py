@@ -189,9 +189,19 @@ class Staging:
         """Return the rows that have failed or wait, so that their further steps cannot be sent."""
         return {row.id for row in self.rows(table, State.DRAFTED, State.WAITING, State.FAILED)}
 
-    async def check(self, table: str, check: Callable[[Row], Awaitable[None]]) -> None:
-        """Call ``check`` for each readable row, and note the ``BadCell`` that it raises."""
+    async def check(
+        self,
+        table: str,
+        check: Callable[[Row], Awaitable[None]],
+        prefetch: Callable[[list[Row]], Awaitable[None]] | None = None,
+    ) -> None:
+        """Call ``check`` for each readable row, and note the ``BadCell`` that it raises.
+
+        ``prefetch`` is called before each page of rows.
+        """
         for page in self.pages(table, State.NEW):
+            if prefetch:
+                await prefetch(page)
             for row in page:
                 try:
                     await check(row)

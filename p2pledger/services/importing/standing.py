@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 from hashlib import sha256
 from itertools import islice
@@ -48,10 +49,11 @@ from p2pledger.services.importing.customers import Customers
 from p2pledger.services.importing.descriptions import Descriptions, described_key
 from p2pledger.services.importing.market import END_CUSTOMER_ROLES, Market, require_same
 from p2pledger.services.importing.sending import Job, Sender, pages_of, refusal
-from p2pledger.services.importing.staging import BadCell, Row, Staging, State
+from p2pledger.services.importing.staging import PAGE, BadCell, Row, Staging, State
 from p2pledger.services.importing.vocabulary import FACE
 
 _MAX_DECIMALS: Final = 18
+_SAVING_THREADS: Final = 16
 _MAX_NAMED: Final = 10
 _INVITED_FEES: Final = 4
 """Accepting an invitation takes up to two operations. The rest allows for a second attempt, or a higher fee."""
@@ -86,13 +88,16 @@ class Standing:
         known = self._market.parties.values()
         self._skeletons = {self._market.skeleton(line.name): line.name for line in known}
         self._leis = {line.lei: line.name for line in known if line.lei}
-        await staging.check("parties", self._check_party)
+        await staging.check("parties", self._check_party, self._prefetch_parties)
         bad_names.update(row.data[0] for row in staging.rows("parties", State.UNREADABLE, State.FAILED))
         for row in staging.rows("parties", State.NEW, State.PRESENT):  # A broker's row may follow its customers'.
             await self._check_broker(row)
         await staging.check("instruments", self._check_instrument)
         for row in staging.rows("instruments", State.UNREADABLE, State.FAILED):
             bad_names.update((row.data[0], f"{row.data[0]}@{row.data[1]}"))
+
+    async def _prefetch_parties(self, page: list[Row]) -> None:
+        await self._market.prefetch(self._market.known_account(row.data[0]) for row in page)
 
     async def _check_broker(self, row: Row) -> None:
         name, _, _, _, sponsor, _, *broker = row.data
@@ -123,7 +128,7 @@ class Standing:
             require_same("roles", " ".join(sorted(roles)), " ".join(sorted(present.roles)))
             require_same("country", country, present.country or country)  # Founders may have none.
             require_same("lei", lei or present.lei, present.lei)
-            policy = Policy.decode((await market.client.party(account)).policy)
+            policy = Policy.decode((await market.party(account)).policy)
             if public_key and policy.version == 1 and bytes.fromhex(public_key) not in dict(policy.keys):
                 raise BadCell("public_key", f"{name} is on the ledger with another key")
             market.listed.add(account)
@@ -139,7 +144,7 @@ class Standing:
         if (label := party_label(name)) != name:
             self._oddities.append(f"the name {label} is shown in quotes, to tell it from BROKER/CUSTOMER")
         sponsor = await self._sponsor(sponsor_name, roles, is_customer=any(broker))
-        key = market.keypairs.get(bytes.fromhex(public_key))
+        key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else None
         salt, numbers = self.salt(name), tuple(sorted(RoleNumber[role.name] for role in roles))
         account = self._drafted_account(name, bytes.fromhex(public_key), broker[0] if broker else "")
         if public_key and not (account or key):
@@ -148,7 +153,7 @@ class Standing:
                 self._invited[row.id] = f"{name} has yet to accept the invitation of {inviter}, who can renew it"
         if not account:
             is_intermediary = any(broker) and not END_CUSTOMER_ROLES.issuperset(roles)
-            if is_intermediary and not public_key and sponsor not in market.own:  # Later imports would act as it.
+            if is_intermediary and not public_key and not market.is_own(sponsor):  # Later imports would act as it.
                 raise BadCell("public_key", "a customer that is neither an investor nor an issuer keeps its own key")
             key = key if public_key else self._key(name)
             account = self._plan_account(row, salt, key.public_key if key else bytes.fromhex(public_key), bool(key))
@@ -177,7 +182,7 @@ class Standing:
 
         The sponsor's draft does not ask us to sign, so we cannot read it.
         """
-        if sponsor in self._market.own or self._sender.has_draft(salt):
+        if self._market.is_own(sponsor) or self._sender.has_draft(salt):
             return b""
         account = opened_account_id(sponsor, salt, Policy.of(public_key).values())
         try:
@@ -282,8 +287,8 @@ class Standing:
         Accounts come before parties, omnibus accounts and sub-accounts; assets come before their descriptions.
         """
         if not sender.is_dry_run:
-            for key in self._keys:
-                await trio.to_thread.run_sync(key.save, free_key_path(self._market.remote.directory / "keys", key.name))
+            for start in range(0, len(self._keys), PAGE):
+                await trio.to_thread.run_sync(self._save_keys, self._keys[start : start + PAGE])
         unopened = set()
 
         def opened(job: Job, outcome: Outcome) -> None:
@@ -304,6 +309,11 @@ class Standing:
         unfinished = self._staging.unfinished("instruments")
         descriptions = [job for job in self._descriptions.jobs if job.row.id not in unfinished]
         await sender.enter(pages_of(descriptions), self._described)
+
+    def _save_keys(self, keys: Sequence[KeyFile]) -> None:
+        folder = self._market.remote.directory / "keys"
+        with ThreadPoolExecutor(_SAVING_THREADS) as pool:  # Each file waits for the disk twice. They wait together.
+            list(pool.map(lambda key: key.save(free_key_path(folder, key.name)), keys))
 
     def _described(self, job: Job, outcome: Outcome) -> None:
         if not outcome.ok:

@@ -66,11 +66,15 @@ class Trades:
         """The holdings that the trades change."""
 
     async def check(self) -> None:
-        await self._staging.check("trades", self._check)
+        await self._staging.check("trades", self._check, self._prefetch)
         if self._options.separate and not self._staging.problem_count:
             rows = self._staging.rows("trades", State.NEW)
             if self._options.separate.difference(reference_salt(ImportedTrade(*row.data).reference) for row in rows):
                 raise InvalidInput("--separate names a reference that no row has", code="usage")
+
+    async def _prefetch(self, page: list[Row]) -> None:
+        names = (name for row in page if not isinstance(row.data, tuple) for name in row.data[3:5])
+        await self._market.prefetch(self._market.accounts_without_policy(names))
 
     async def _check(self, row: Row) -> None:
         if isinstance(row.data, tuple):  # ``_replace`` has added it.

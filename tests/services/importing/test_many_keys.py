@@ -1,0 +1,61 @@
+"""Beside its customers' keys, an import reads what its files name, and still finds earlier versions of its rows."""
+
+import pytest
+
+from p2pledger.client.access import keyfiles
+from p2pledger.client.access.keyfiles import KeyFile
+from tests.round_trips import counted_queries
+from tests.services.importing.imports import ANN, BO, BOND, MARKET, Desk, desk, trade
+
+__all__ = ["desk"]
+NAMES = [f"Investor {number}" for number in range(100)]
+CUSTOMERS = {
+    "parties": [*MARKET["parties"], *(f"{name};investor;GB;" for name in NAMES)],
+    "holdings": [*MARKET["holdings"], *(f"{name};{asset};100" for name in NAMES for asset in (BOND, "CNY"))],
+}
+NO_STANDING_DATA = {"parties": [], "instruments": [], "holdings": []}
+
+
+@pytest.fixture(autouse=True)
+def indexes_few_keys(monkeypatch):
+    monkeypatch.setattr(keyfiles, "MAX_UNINDEXED", 3)
+
+
+def test_the_files_decide_the_round_trips_and_the_keys_that_are_read(desk: Desk, monkeypatch) -> None:
+    def check_one_trade() -> int:
+        with counted_queries() as queries:
+            assert desk.run(dry_run=True, trades=[trade("T-1")], **NO_STANDING_DATA).tables["trades"].new == 1
+        return queries.total()
+
+    desk.run()
+    without_customers = check_one_trade()
+    assert not desk.run(**CUSTOMERS).problems
+    check_one_trade()  # It indexes the new keys.
+    read, load = [], KeyFile.load
+    monkeypatch.setattr(KeyFile, "load", lambda path: read.append(path.name) or load(path))
+    assert check_one_trade() <= without_customers + 2
+    assert read
+    assert not [name for name in read if name.startswith("Investor")]
+    with counted_queries() as queries:
+        assert desk.run(dry_run=True, **CUSTOMERS).tables["holdings"].present == len(CUSTOMERS["holdings"])
+    assert queries.total() - queries["holdings"] < len(NAMES), queries
+
+
+def test_a_trade_of_local_parties_that_the_file_no_longer_names_is_found(desk: Desk) -> None:
+    desk.run(**CUSTOMERS, trades=[trade("T-1", *NAMES[:2], days=2)])
+    [problem] = desk.run(trades=[trade("T-1", days=2)], **NO_STANDING_DATA).problems
+    assert "trade T-1 is on the ledger with the seller Investor 0" in problem.cause
+
+
+def test_the_draft_of_a_local_party_that_the_file_no_longer_names_is_withdrawn(desk: Desk) -> None:
+    desk.run(**CUSTOMERS)
+    (desk.cluster.directory / "keys" / f"{NAMES[1]}.json").unlink()
+
+    def drafts() -> list[str]:
+        with desk.ledger() as ledger:
+            return [x.status for x in ledger.client.posted_drafts(ledger.names().accounts[NAMES[0]]).statement.lines]
+
+    desk.run(trades=[trade("T-1", *NAMES[:2], days=2)], **NO_STANDING_DATA)
+    assert drafts() == ["open"]
+    assert not desk.run(trades=[trade("T-1", ANN, BO, days=2)], **NO_STANDING_DATA).problems
+    assert drafts() == ["declined"]
