@@ -171,8 +171,8 @@ class IndexedKeys(KeyRing):
 
     def _read_entries(self, stamps: dict[bytes, str]) -> list[_Entry]:
         """Return the entries of these files in their order. Only new and changed files are read."""
-        known = {(row[0], row[1]): row[2:4] for row in self._db.execute(_SELECT)}
-        files = []
+        known = {(x.file, x.stamp): (x.owner, x.public_key) for x in map(_Entry._make, self._db.execute(_SELECT))}
+        files: list[tuple[bytes, str, bytes, bytes]] = []
         for file, stamp in sorted(stamps.items()):
             if (content := known.get((file, stamp))) is None:
                 key = KeyFile.load(self._folder / os.fsdecode(file))

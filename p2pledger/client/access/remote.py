@@ -21,7 +21,6 @@ from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.features.wallets import Wallet
-from p2pledger.client.api.ledger_base import fetch_all_names
 from p2pledger.client.api.preparing.names import all_decimals
 from p2pledger.client.api.preparing.references import TYPED_ARGUMENTS, names_with_accounts
 from p2pledger.client.api.sending.signing import policy_keys
@@ -101,6 +100,8 @@ class RemoteNetwork:
     async def fetch_names(self, client: Client) -> Names:
         """Return a new value for ``names``. It reads a party when that is first needed."""
         if self._hides_lookups:
+            from p2pledger.client.api.ledger_base import fetch_all_names
+
             return self.with_local_names(await fetch_all_names(client))
         names = await fetch_on_demand_names(client, lambda request: self._query_blocking(request, self._chosen_node))
         return self.with_local_names(names)
