@@ -8,6 +8,7 @@ import trio
 from p2pledger import Keypair, sync
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.schema.salts import public_salt_of
 from p2pledger.services.rscoin.party import key_named
 
 BOND, CASH, EURO = "CND100000017@CSDC", "CNY@ICBC", "EUR@ICBC"
@@ -87,7 +88,7 @@ def test_a_repeated_partial_freeze_is_the_same_order(cluster):
     first, repeat, other = (
         cluster.ledger().operation("order", **freeze, quantity=100, document=digit * 64) for digit in "112"
     )
-    assert first.id == repeat.id != other.id
+    assert public_salt_of(first) == public_salt_of(repeat) != public_salt_of(other)  # The ledger compares these.
 
 
 def test_notes_are_paid_only_to_a_key_with_its_check_digits():

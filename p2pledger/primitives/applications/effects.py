@@ -57,7 +57,7 @@ _EFFECTS: Final = (
     Effect(
         "changes a setting of the whole process",
         "the setting would outlive the call and the version, but not a restart",
-        "Use decimal.getcontext(), or a calendar.Calendar of your own",
+        "Use the context of decimal.getcontext, or a calendar.Calendar of your own",
         "calendar.setfirstweekday decimal.DefaultContext",
     ),
     Effect(
