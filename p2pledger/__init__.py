@@ -4,7 +4,9 @@ The public names are imported lazily: importing the package loads none of its la
 line answers at once and an application loads only the modules that it uses. See docs/internals/decisions.md.
 """
 
+from functools import cache
 from importlib import import_module
+from types import ModuleType
 from typing import TYPE_CHECKING
 
 from p2pledger.engine import application as _application
@@ -236,17 +238,25 @@ _MODULES = {
 }
 
 
+@cache
+def _load(module: str) -> ModuleType:
+    from p2pledger.primitives.garbage import bulk_import
+
+    with bulk_import():
+        return import_module(module)
+
+
 # The one place that joins the engine and the market.
-_application.set_default(lambda: import_module("p2pledger.market.application").MARKET)
+_application.set_default(lambda: _load("p2pledger.market.application").MARKET)
 
 # Hidden from type checkers, which would take it as a promise that every name exists.
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name in _MODULES:
-            value = import_module(_MODULES[name])
+            value = _load(_MODULES[name])
         elif name in _HOMES:
-            value = getattr(import_module(_HOMES[name]), name)
+            value = getattr(_load(_HOMES[name]), name)
         else:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         globals()[name] = value

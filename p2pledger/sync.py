@@ -44,6 +44,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.garbage import bulk_import
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.services.wrappers.bridge import (
@@ -428,7 +429,8 @@ def like_cluster(kind: type[_T]) -> type[_T]:
     own = kind.__init__
 
     def constructor(_: type[_T]) -> object:
-        from p2pledger.cluster import local
+        with bulk_import():
+            from p2pledger.cluster import local
 
         return like(local.Cluster.__init__)(own)
 

@@ -9,19 +9,22 @@
 All calls compute in the calling thread. In Trio or asyncio, run a large block in a worker thread.
 """
 
-from p2pledger.core import Flags
-from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.lab.sandbox import Sandbox
-from p2pledger.oversight.verification.offline_chain import (
-    BadBlock,
-    BadTransactions,
-    BlockResult,
-    Chain,
-    FullBlock,
-    Timings,
-)
-from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.kernels import MerkleProof, MerkleTree, sha256_each, sha512_each, verify_signatures
+from p2pledger.primitives.garbage import bulk_import
+
+with bulk_import():
+    from p2pledger.core import Flags
+    from p2pledger.engine.ledger.receipts import Receipt
+    from p2pledger.lab.sandbox import Sandbox
+    from p2pledger.oversight.verification.offline_chain import (
+        BadBlock,
+        BadTransactions,
+        BlockResult,
+        Chain,
+        FullBlock,
+        Timings,
+    )
+    from p2pledger.primitives.chain.blocks import Block
+    from p2pledger.primitives.kernels import MerkleProof, MerkleTree, sha256_each, sha512_each, verify_signatures
 
 __all__ = [
     "BadBlock",

@@ -12,10 +12,9 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from hashlib import sha256
 from itertools import islice, permutations
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from p2pledger.client.access.consortium import Consortium, MemberPlan
-from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction
 from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -26,6 +25,9 @@ from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import number_text, parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
+
+if TYPE_CHECKING:  # A sandbox uses this file, and loads no client.
+    from p2pledger.client.api.client import Client
 
 Holding: TypeAlias = int | str | Decimal
 """Smallest units, or an amount such as "100.00", whose digits also give a new asset its decimals."""

@@ -10,17 +10,17 @@ from datetime import timedelta
 from decimal import Decimal
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias
 
 from p2pledger import core
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import development_keypair
-from p2pledger.client.api.code.application_events import checked_range
 from p2pledger.client.api.code.application_results import (
     ApplicationEvent,
     CallResult,
     QueryResult,
     WakeUp,
+    checked_range,
     decode_result,
     encode_arguments,
     event_names,
@@ -40,10 +40,7 @@ from p2pledger.client.api.code.composed_calls import (
     with_signers,
 )
 from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
-from p2pledger.client.api.ledger_base import FieldInput, normalise_value
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
-from p2pledger.client.api.preparing.amendments import confirm_dropped_items
-from p2pledger.client.api.views.applications import query_view
 from p2pledger.cluster.opening import Holding, plan_holding, plan_members
 from p2pledger.cluster.times import duration_ms
 from p2pledger.engine.application import NotEntitled
@@ -59,7 +56,6 @@ from p2pledger.engine.directory.applications import require_application as requi
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
 from p2pledger.lab.determinism import InvariantBroken, Twin
-from p2pledger.lab.sandbox_calendars import with_register_calendar
 from p2pledger.market.conditions.applications import require_application, schedule_upgrade
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications.invariants import broken_invariants
@@ -93,8 +89,12 @@ from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.application_reads import query_view
 from p2pledger.primitives.schema.amendments import encode_terms, with_guard
 from p2pledger.primitives.schema.schemas import Operation
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.ledger_base import FieldInput
 
 _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000
@@ -223,11 +223,16 @@ class Sandbox(Chain):
 
     def operation(self, name: str, /, **fields: FieldInput) -> Operation:
         """Return any operation by its name and fields. Records take their whole identifiers. Raises InvalidInput."""
+        from p2pledger.client.api.ledger_base import normalise_value
+        from p2pledger.lab.sandbox_calendars import with_register_calendar
+
         names = Names(self._accounts, self._decimals())
         plain = {field: normalise_value(field, value) for field, value in fields.items() if value is not None}
         kind, salt = operation_kind(name), self._salt()
         if not kind.amends:
             return with_register_calendar(self.state, parse_operation(name, plain, names, salt), plain)
+        from p2pledger.client.api.preparing.amendments import confirm_dropped_items  # It loads a client.
+
         key = parse_key(kind, plain, names)
         present = encode_terms(kind, () if key is None else PRESENT_TERMS[kind](Books(self.state), *key))
         amendment = parse_amendment(kind, plain, names, salt, present, 0)

@@ -1,9 +1,9 @@
 """Dataclasses whose methods are compiled when they are first used.
 
-``dataclasses.dataclass`` compiles six methods for each frozen class at import. A node imports 600 such classes and uses
-few of those methods, so that was half of its start. The ``dataclass`` of this file leaves the fields to the standard
-one, adds the slots and defers the methods. The result is an ordinary dataclass, and the two kinds can inherit from each
-other. Type checkers take it for the standard one.
+``dataclasses.dataclass`` compiles six methods for each frozen class at import. A node imports 1,300 such classes and
+uses few of those methods, so that was half of its start. The ``dataclass`` of this file adds the slots, and defers the
+methods and the standard decorator's analysis of the fields. The result is an ordinary dataclass, and the two kinds can
+inherit from each other. Type checkers take it for the standard one.
 
 Two threads may compile one method at the same time. Both get the same result, so there is no lock.
 """
@@ -12,15 +12,16 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+import re
 import reprlib
 import sys
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, FrozenInstanceError, fields
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
 from importlib.util import find_spec
 from types import CodeType, ModuleType
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, get_origin
 
 from p2pledger.primitives.accelerators import accelerate, layout_of
 
@@ -71,38 +72,46 @@ class _TemplateDataclass:
 
 
 def _build_dataclass(given: type[Any]) -> type[Any]:
-    if not _is_plain(given):
+    annotations = inspect.get_annotations(given)
+    if not _is_plain(given, annotations):
         return dataclasses.dataclass(frozen=True, slots=True)(given)
-    is_documented = bool(given.__doc__)
-    declared = _fields_of(given)
-    names = [one.name for one in fields(declared)]
+    defaults = {name: getattr(given, name) for name in annotations if hasattr(given, name)}
+    names = [name for name, hint in annotations.items() if not _NO_FIELD.match(_hint_text(hint))]
     inherited = {slot for base in given.__mro__[1:] for slot in _slots_of(base)}
-    members = {name: value for name, value in vars(given).items() if name not in (*names, *_DROPPED_ATTRIBUTES)}
-    members.setdefault("__match_args__", tuple([one.name for one in fields(declared) if not one.kw_only]))
-    members["__dataclass_fields__"] = declared.__dataclass_fields__
+    dropped = {*names, *inherited, *_DROPPED_ATTRIBUTES}
+    members = {name: value for name, value in vars(given).items() if name not in dropped}
+    members["__dataclass_fields__"] = None  # ``__init_subclass__`` recognises the finished class by this name.
     members["__slots__"] = tuple([name for name in names if name not in inherited])
     members["__qualname__"] = given.__qualname__
     metaclass: Any = type(given)
     kind: type[Any] = metaclass(given.__name__, given.__bases__, members | _SHARED_ATTRIBUTES)
+    defer(kind, "__dataclass_fields__", partial(_make_fields, annotations, defaults))
     for name, make in _METHOD_FACTORIES.items():
         defer(kind, name, make)
-    if not is_documented:
+    if "__match_args__" not in members:
+        defer(kind, "__match_args__", _make_match_args)
+    if not given.__doc__:
         defer(kind, "__doc__", _make_doc)
     return kind
 
 
-def _fields_of(given: type[Any]) -> type[Any]:
-    """Return a bare dataclass with the fields of a class, inherited ones first.
+def _make_fields(annotations: dict[str, Any], defaults: dict[str, Any], kind: type[Any]) -> dict[str, Any]:
+    """Return the ``__dataclass_fields__`` of a class, inherited ones first.
 
     The standard decorator reads them from a copy without bases, since it would compile methods for a frozen subclass.
     """
-    annotations = inspect.get_annotations(given)
-    defaults = {name: getattr(given, name) for name in annotations if hasattr(given, name)}
-    members = {**defaults, "__annotations__": annotations, "__module__": given.__module__, "__doc__": given.__name__}
-    copy: type[Any] = dataclasses.dataclass(init=False, repr=False, eq=False)(type(given.__name__, (), members))
-    found = [getattr(base, "__dataclass_fields__", {}) for base in (*given.__mro__[:0:-1], copy)]
-    copy.__dataclass_fields__ = {name: one for each in found for name, one in each.items()}
-    return copy
+    members = {**defaults, "__annotations__": annotations, "__module__": kind.__module__, "__doc__": kind.__name__}
+    copy: type[Any] = dataclasses.dataclass(init=False, repr=False, eq=False)(type(kind.__name__, (), members))
+    found = [getattr(base, "__dataclass_fields__", {}) for base in (*kind.__mro__[:0:-1], copy)]
+    return {name: one for each in found for name, one in each.items()}
+
+
+def _make_match_args(kind: type[Any]) -> tuple[str, ...]:
+    return tuple([one.name for one in fields(kind) if not one.kw_only])
+
+
+def _hint_text(hint: object) -> str:
+    return hint if isinstance(hint, str) else repr(get_origin(hint) or hint)
 
 
 def _slots_of(kind: type[Any]) -> Iterable[str]:
@@ -110,19 +119,16 @@ def _slots_of(kind: type[Any]) -> Iterable[str]:
     return (slots,) if isinstance(slots, str) else slots
 
 
-def _is_plain(given: type[Any]) -> bool:
-    """Return whether a class's methods can be deferred: it defines none of the generated methods itself, and its
-    constructor takes just its fields.
+def _is_plain(given: type[Any], annotations: dict[str, Any]) -> bool:
+    """Return whether a class's methods can be deferred: it defines none of the generated methods itself, its
+    constructor takes just its fields, and the dataclasses among its bases are deferred too.
     """
-    own = vars(given)
-    inherited = [field for base in given.__bases__ for field in getattr(base, "__dataclass_fields__", {}).values()]
-    declared = [field for field in own.values() if isinstance(field, dataclasses.Field)]
-    hints = str([*inspect.get_annotations(given).values(), *[field.type for field in inherited]])
+    own, shared = vars(given), _SHARED_ATTRIBUTES["__dataclass_params__"]
     return (
         own.keys().isdisjoint([*_SHARED_ATTRIBUTES, *_METHOD_FACTORIES, "__slots__"])
-        and all(base.__dataclass_params__.frozen for base in given.__mro__[1:] if hasattr(base, "__dataclass_params__"))
-        and "InitVar" not in hints
-        and all(one.init and one.default_factory is MISSING for one in inherited + declared)
+        and all(vars(base).get("__dataclass_params__", shared) is shared for base in given.__mro__[1:])
+        and not any("InitVar" in _hint_text(hint) for hint in annotations.values())
+        and all(one.init and one.default_factory is MISSING for one in own.values() if type(one) is dataclasses.Field)
     )
 
 
@@ -200,6 +206,8 @@ def _refuse_to_delete(self: object, name: str) -> None:
     raise FrozenInstanceError(f"cannot delete field {name!r}")
 
 
+_NO_FIELD: Final = re.compile(r"(\w+\.)?(ClassVar|KW_ONLY)\b|<dataclasses\._KW_ONLY_TYPE")
+"""Matches the annotations that declare no field."""
 _DROPPED_ATTRIBUTES: Final = {"__dict__", "__weakref__"} - vars(_TemplateDataclass).keys()
 """The attributes that the standard decorator of this Python version leaves out of a slotted class."""
 _METHOD_FACTORIES: Final = {"__init__": _make_init, "__eq__": _make_eq, "__hash__": _make_hash, "__repr__": _make_repr}

@@ -17,3 +17,13 @@ def pause_collector() -> Iterator[None]:
     finally:
         if was_enabled:
             gc.enable()
+
+
+@contextmanager
+def bulk_import() -> Iterator[None]:
+    """Import many modules without collections. Their objects all stay, so each scan of them would be wasted."""
+    with pause_collector():
+        yield
+        if not gc.get_freeze_count():  # These two calls move all objects to the oldest generation without a scan.
+            gc.freeze()
+            gc.unfreeze()

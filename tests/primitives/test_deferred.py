@@ -127,5 +127,8 @@ def test_every_deferred_attribute_in_the_package_can_be_built() -> None:
     for kind in kinds:
         for name in list(vars(kind)):
             getattr(kind, name)
+        if kind.__dataclass_params__ is Lot.__dataclass_params__:
+            slots = {slot for base in kind.__mro__ if dataclasses.is_dataclass(base) for slot in base.__slots__}
+            assert slots == {each.name for each in dataclasses.fields(kind)}
         if issubclass(kind, SchemaRecord):
             assert kind.generate_methods().keys() <= vars(kind).keys()

@@ -126,6 +126,11 @@ class Outcome:
     application_usage: Usage | None = field(default=None, compare=False)
     """The runs of the application's methods, if there is an application. Their times differ between nodes."""
 
+    @classmethod
+    def of_genesis(cls, version: core.Version) -> Outcome:
+        """Return the outcome of the genesis block, which has this state and no transactions."""
+        return cls(version, b"", b"", version.root(), core.merkle_root([]))
+
     def __len__(self) -> int:
         """The number of transactions."""
         return len(self.ids) // 32

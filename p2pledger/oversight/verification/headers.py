@@ -7,8 +7,6 @@ from p2pledger.engine.consensus.rule import SlotClock
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rules_in_force import has_valid_rules_version
-from p2pledger.engine.node.eligibility import read_eligibility
-from p2pledger.engine.node.engines import producer_rule
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -78,6 +76,9 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
 
 def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Block) -> None:
     """Check a block's seal, its slot and its producer's eligibility, under any engine other than simplex."""
+    from p2pledger.engine.node.eligibility import read_eligibility  # These load all engines.
+    from p2pledger.engine.node.engines import producer_rule
+
     header, rule = block.header, producer_rule(genesis)
     if not verify(header.proposer, block.seal or bytes(64), SEAL_TAG + block.id):
         raise PeerFault("it is not sealed by its producer", code="bad_seal")

@@ -23,6 +23,7 @@ from p2pledger import core
 from p2pledger.engine.directory.applications import Applications, allow_applications
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rules_in_force import rules_version_after
@@ -32,10 +33,10 @@ from p2pledger.engine.node.batches import BadBatch, HeldBatch, make_batch, scan_
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.mempool import CheckedTransactions, Mempool, check_transactions
 from p2pledger.engine.node.proposals import find_batches_fault, is_proposer_admitted
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.holdings import queries
 from p2pledger.oversight.verification.headers import check_header
-from p2pledger.oversight.verification.walk import genesis_step
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
@@ -153,13 +154,12 @@ class Chain:
     def __init__(self, genesis: Genesis, proposer: Keypair | None = None, *, application: Applications = None) -> None:
         require_type("genesis", genesis, Genesis, "For a genesis.bin, use Genesis.decode(path.read_bytes())")
         allow_applications(genesis, application)
-        first = genesis_step(genesis)
         self.genesis = genesis
         self._proposer = proposer
         self._spec = Chainspec.of(genesis)
         self._epochs = Epochs(genesis)
         self._makers = BatchMakers(genesis, self._epochs)
-        self._block, self._outcome = first.block, first.after
+        self._block, self._outcome = genesis.block, Outcome.of_genesis(genesis_state(genesis))
         self._ordered: set[bytes] = set()
 
     @property

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from p2pledger import core
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.finality import check_segment
@@ -51,7 +50,7 @@ class Step:
 def genesis_step(genesis: Genesis, states: StateStore | None = None) -> Step:
     """Return the step of the genesis block. Without ``states``, its state and all later ones stay in memory."""
     version = genesis_state(genesis) if states is None else states.adopt(genesis_state(genesis))
-    outcome = Outcome(version, b"", b"", version.root(), core.merkle_root([]))
+    outcome = Outcome.of_genesis(version)
     return Step(genesis.block, outcome, outcome, None)
 
 

@@ -63,3 +63,8 @@ class SimulatedCalls:
     values: tuple[bytes, ...]
     events: tuple[EventLine, ...]
     steps: int
+
+
+def query_view(method: str, arguments: bytes, by: bytes) -> tuple[str, *tuple[str | bytes, ...]]:
+    """Return the name and the arguments of the view that runs a query, with or without a named caller."""
+    return ("application_query_by", by, method, arguments) if by else ("application_query", method, arguments)

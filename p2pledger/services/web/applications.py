@@ -16,7 +16,6 @@ from p2pledger.client.api.code.application_results import (
     wake_ups_of,
 )
 from p2pledger.client.api.sending.clocks import read_node_clock
-from p2pledger.client.api.views.applications import query_view
 from p2pledger.market.features.applications.events import last_event
 from p2pledger.market.index.application_events import find_event_height
 from p2pledger.market.serving.call_simulation import simulate_calls
@@ -28,7 +27,7 @@ from p2pledger.primitives.market.applications import MAX_CALLS, MAX_VALUE_BYTES
 from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
-from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES, CallValues, EventSelection
+from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES, CallValues, EventSelection, query_view
 from p2pledger.primitives.responses.applications import ApplicationInfo, EventLine, QueryValue, Rejection, rejection_of
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Digest

@@ -17,14 +17,13 @@ import trio
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.application_past import PastStates
-from p2pledger.client.api.code.application_results import ApplicationEvent, event_names, event_of
+from p2pledger.client.api.code.application_results import ApplicationEvent, checked_range, event_names, event_of
 from p2pledger.client.api.reading.index import TOO_FEW_INDEXES
 from p2pledger.client.api.reading.own_node_wait import OwnNodeWait
 from p2pledger.engine.network.transport.opening import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
 from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
 from p2pledger.engine.rpc.staleness import StaleAnswer
-from p2pledger.primitives.conversions import convert_integer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.responses.application_reads import EVENT_HEIGHT_VIEW, EventHeight, EventSelection
 from p2pledger.primitives.responses.freshness import Staleness
@@ -34,15 +33,6 @@ _POLL_S: Final = 0.05
 _PASSING_CODES: Final = "busy", "index_behind", "index_starting", "pruned", "unknown_height"
 _INDEX_RETURN_S: Final = 30.0
 """How long to wait for a node with an index, if the nodes that answer have none."""
-
-
-def checked_range(after: int, until: int | str | None) -> tuple[int, int | str | None]:
-    """Return the bounds of a stream. Raises InvalidInput ``bad_cursor``."""
-    after, until = convert_integer(after), convert_integer(until)
-    for number in after, 0 if until in (None, "now") else until:
-        if type(number) is not int or not 0 <= number < 2**63:
-            raise InvalidInput(f"{number!r:.80} is not the number of an event", code="bad_cursor")
-    return after, until
 
 
 class ApplicationEvents:

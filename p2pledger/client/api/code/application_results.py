@@ -12,7 +12,7 @@ from p2pledger.primitives.applications.parameters import check_arguments, parse_
 from p2pledger.primitives.applications.scalars import scalar_from_text
 from p2pledger.primitives.applications.value_types import TypeMismatch
 from p2pledger.primitives.applications.values import Account, decode_value, encode_value
-from p2pledger.primitives.conversions import convert_argument
+from p2pledger.primitives.conversions import convert_argument, convert_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
@@ -134,6 +134,15 @@ def events_of(page: EventPage, after: int) -> list[ApplicationEvent]:
 def event_of(line: EventLine) -> ApplicationEvent:
     fields = decode_result(line.fields)
     return ApplicationEvent(line.number, line.name, fields, line.height, line.time_ms, line.transaction)
+
+
+def checked_range(after: int, until: int | str | None) -> tuple[int, int | str | None]:
+    """Return the bounds of a stream. Raises InvalidInput ``bad_cursor``."""
+    after, until = convert_integer(after), convert_integer(until)
+    for number in after, 0 if until in (None, "now") else until:
+        if type(number) is not int or not 0 <= number < 2**63:
+            raise InvalidInput(f"{number!r:.80} is not the number of an event", code="bad_cursor")
+    return after, until
 
 
 def event_names(names: object) -> tuple[str, ...]:

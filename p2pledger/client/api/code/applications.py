@@ -44,7 +44,6 @@ from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledge
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.signing import keys_for
-from p2pledger.client.api.views.applications import query_view
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.applications.calls import Call, ValueT
@@ -55,6 +54,7 @@ from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.application_reads import query_view
 from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine, QueryValue
 from p2pledger.primitives.schema.schemas import Operation
 

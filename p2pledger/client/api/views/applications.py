@@ -6,7 +6,13 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.application_reads import SIMULATION_VIEW, CallValues, EventSelection, SimulatedCalls
+from p2pledger.primitives.responses.application_reads import (
+    SIMULATION_VIEW,
+    CallValues,
+    EventSelection,
+    SimulatedCalls,
+    query_view,
+)
 from p2pledger.primitives.responses.applications import (
     ApplicationInfo,
     ApplicationStatus,
@@ -16,11 +22,6 @@ from p2pledger.primitives.responses.applications import (
     WaitingCallPage,
 )
 from p2pledger.primitives.schema.field_types import Digest
-
-
-def query_view(method: str, arguments: bytes, by: bytes) -> tuple[str, *tuple[str | bytes, ...]]:
-    """Return the name and the arguments of the view that runs a query, with or without a named caller."""
-    return ("application_query_by", by, method, arguments) if by else ("application_query", method, arguments)
 
 
 class ApplicationViews(Views):
