@@ -41,10 +41,14 @@ def p2pledger_options() -> Mapping[str, Any]:
 @pytest.fixture(scope="session")
 def _opened_cluster(p2pledger_options: Mapping[str, Any]) -> Iterator[tuple[Cluster, Snapshot]]:
     # Whoever installs p2pledger and runs other tests does not wait for it to be imported.
+    from p2pledger.cluster.temporary import TemporaryFolder, memory_folder
     from p2pledger.sync import Cluster
 
-    with Cluster(**p2pledger_options) as cluster:
-        yield cluster, cluster.snapshot()
+    # A reset makes many syncs, and nothing here has to survive a power cut.
+    with TemporaryFolder(parent=memory_folder()) as folder:
+        options: dict[str, Any] = {"directory": folder.path, **p2pledger_options}
+        with Cluster(**options) as cluster:
+            yield cluster, cluster.snapshot()
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Final, Self
 
+from p2pledger.engine import system
 from p2pledger.engine.server.hosting.children import start_child
 
 _KEEPER: Final = """
@@ -22,6 +24,15 @@ for _ in range(300):  # Nodes may still be ending, and write.
         break
     time.sleep(0.1)
 """
+_MIN_FREE_MEMORY_BYTES: Final = 1 << 30
+"""Containers often have only 64 MiB of shared memory."""
+
+
+def memory_folder() -> Path | None:
+    """Return a folder whose files need no syncs, if it has ample room and the user has not chosen a ``TMPDIR``."""
+    if "TMPDIR" in os.environ or not os.access(system.MEMORY_DISK, os.W_OK):
+        return None
+    return system.MEMORY_DISK if shutil.disk_usage(system.MEMORY_DISK).free >= _MIN_FREE_MEMORY_BYTES else None
 
 
 class TemporaryFolder:

@@ -9,6 +9,7 @@ last page ``chain.db`` is asked for every batch.
 
 from __future__ import annotations
 
+import mmap
 from typing import Final
 
 from p2pledger.engine.storage.database import Connection
@@ -23,7 +24,7 @@ class DigestFilter:
 
     def __init__(self, chain: Connection) -> None:
         self._chain = chain
-        self._bits = bytearray(_FILTER_BYTES)
+        self._bits = mmap.mmap(-1, _FILTER_BYTES, mmap.MAP_PRIVATE)  # Its pages are cleared only when they are used.
         self._unread_tables = ["batches", "pruned_batches"]
         """The tables still to load, in this order because pruning moves digests from the first to the second."""
         self._last_digest = b""
