@@ -41,6 +41,7 @@ from p2pledger.client.api.code.composed_calls import (
 )
 from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
+from p2pledger.client.api.preparing.field_values import normalise_value
 from p2pledger.cluster.opening import Holding, plan_holding, plan_members
 from p2pledger.cluster.times import duration_ms
 from p2pledger.engine.application import NotEntitled
@@ -56,6 +57,7 @@ from p2pledger.engine.directory.applications import require_application as requi
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
 from p2pledger.lab.determinism import InvariantBroken, Twin
+from p2pledger.lab.sandbox_calendars import with_register_calendar
 from p2pledger.market.conditions.applications import require_application, schedule_upgrade
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.features.applications.invariants import broken_invariants
@@ -223,9 +225,6 @@ class Sandbox(Chain):
 
     def operation(self, name: str, /, **fields: FieldInput) -> Operation:
         """Return any operation by its name and fields. Records take their whole identifiers. Raises InvalidInput."""
-        from p2pledger.client.api.ledger_base import normalise_value
-        from p2pledger.lab.sandbox_calendars import with_register_calendar
-
         names = Names(self._accounts, self._decimals())
         plain = {field: normalise_value(field, value) for field, value in fields.items() if value is not None}
         kind, salt = operation_kind(name), self._salt()

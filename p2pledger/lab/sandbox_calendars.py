@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, cast
 
-from p2pledger.client.api.preparing.own_sides import in_calendar_order
+from p2pledger.client.api.preparing.field_values import in_calendar_order
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.errors import InvalidInput

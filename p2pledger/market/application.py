@@ -25,6 +25,7 @@ from p2pledger.market.execution.trials import trial_mode, try_calls
 from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.features.confidential.legs import count_legs
 from p2pledger.market.features.settlement.fails.outages import without_routine_watches
+from p2pledger.market.history.feed_record import encode_record
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.launcher import keep_index
 from p2pledger.market.index.reader import IndexReader
@@ -137,8 +138,6 @@ class _Market:
     def index_record(
         self, block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]
     ) -> bytes:
-        from p2pledger.market.history.feed_record import encode_record  # A node without an index never loads it.
-
         return encode_record(block, before, outcome, batches)
 
     def indexed_height(self, directory: Path, network_id: bytes) -> int:

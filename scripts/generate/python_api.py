@@ -319,7 +319,8 @@ def test_a_trade_settles_without_one_node(p2pledger_cluster: Cluster) -> None:
 ```
 
 Tests that are async connect to `p2pledger_cluster.directory`. For another market, let the fixture `p2pledger_options`
-(scope `session`) return other arguments of `Cluster`.
+(scope `session`) return other arguments of `Cluster`. The cluster's files are in `/dev/shm` if that has 1 GiB free,
+since a reset then waits for no disk. Set `TMPDIR` to keep them elsewhere.
 
 ## Several operations in one transaction
 

@@ -17,6 +17,7 @@ from p2pledger.client.api.market import Market
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.preparing.calls import Group, Preparer
 from p2pledger.client.api.preparing.expiry import FIELDS_WITH_DURATIONS, with_expiry
+from p2pledger.client.api.preparing.field_values import normalise_value
 from p2pledger.client.api.preparing.mentions import Mentions, PlainCall
 from p2pledger.client.api.preparing.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.preparing.own_sides import (
@@ -53,7 +54,6 @@ from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.conversions import convert_argument
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
@@ -62,7 +62,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
-from p2pledger.primitives.text.amounts import amount_of, number_text, parse_amount
+from p2pledger.primitives.text.amounts import amount_of, parse_amount
 from p2pledger.primitives.text.display import html_table
 
 if TYPE_CHECKING:
@@ -72,7 +72,6 @@ _T = TypeVar("_T")
 _TRADE_OPERATION: Final = "trade"
 """The name of a pseudo-operation that stands for two transfers in one transaction."""
 _TRADE_FIELDS: Final = ("seller", "buyer", "security", "quantity", "price")
-_UNCONVERTED_TYPES: Final = (str, bool, bytes)
 
 FieldInput = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
 """A field's value as a user writes it. None omits the field."""
@@ -597,23 +596,6 @@ async def build_draft(
     stamped = await with_stamp(client, operations, once, author, signers)
     transaction = await client.draft(stamped, accounts[0], max_fee=max_fee, valid_for_s=DRAFT_VALIDITY_S)
     return Draft(transaction, requested, names=await names_with_descriptions(client, names, operations))
-
-
-def normalise_value(name: str, value: Any) -> Any:
-    """Convert a value for ``parse_operation``. Numbers become texts, so that they do not mean smallest units."""
-    value = convert_argument(value)
-    if isinstance(value, _UNCONVERTED_TYPES):
-        return value
-    if isinstance(value, (int, Decimal)):
-        return number_text(value)
-    if type(value) is dict or (type(value) is not list and isinstance(value, Mapping)):
-        return {key: x if type(x) is str else normalise_value(f"{name}.{key}", x) for key, x in value.items()}
-    if type(value) is list or isinstance(value, Sequence):
-        return [normalise_value(name, inner) for inner in value]
-    if isinstance(value, float):
-        why, hint = "a float is not exact", "Use a string or a Decimal"
-        raise InvalidInput(f"field {name} is {value!r}", why=why, hint=hint, code="bad_field")
-    raise InvalidInput(f"field {name} is {value!r}", hint="Use a string, an int or a Decimal", code="bad_field")
 
 
 async def fetch_all_names(client: Client) -> Names:

@@ -16,9 +16,9 @@ from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.client.api.ledger_base import (
     LedgerBase,
     build_ledger_draft,
-    normalise_value,
 )
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.preparing.field_values import normalise_value
 from p2pledger.client.api.preparing.party_cache import run_with_display
 from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
 from p2pledger.client.api.sending.deliveries import TransactionIntent

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
+from p2pledger.client.api.preparing.field_values import in_calendar_order
 from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_one_place
 from p2pledger.client.api.reading.shared_reads import MAX_MERGED_ITEMS
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.names import asset_text, is_valid_isin
 from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.text.display import escape_invisible
 
@@ -46,14 +46,6 @@ def parse_with_defaults(name: str, fields: Mapping[str, Any], parse: Callable[[M
     if not side.legs:
         raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
     return cast(_Parsed, replace(side, leg_count=len(side.legs)))
-
-
-def in_calendar_order(assets: Iterable[bytes]) -> list[bytes]:
-    """Sort an instruction's assets, of which the first security gives the default calendar.
-
-    Both firms must find the same one, however each has ordered its legs. ISINs come first, which saves reading money.
-    """
-    return sorted(set(assets), key=lambda asset: (not is_valid_isin(asset_text(asset).partition("@")[0]), asset))
 
 
 @dataclass

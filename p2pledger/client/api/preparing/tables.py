@@ -10,7 +10,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, Final, Protocol, TypeAlias
 
-from p2pledger.client.api.ledger_base import normalise_value
+from p2pledger.client.api.preparing.field_values import normalise_value
 from p2pledger.primitives.errors import InvalidInput
 
 Cell: TypeAlias = str | bytes | bool
