@@ -126,6 +126,29 @@ async def test_an_alert_passes_large_messages_that_wait_for_a_slow_subscriber(mo
         assert [each.data[0] for each in await take(frames, 3)] == [0, 1, 2]
 
 
+async def test_concurrent_publishers_wait_for_a_slow_subscriber_and_keep_their_order(monkeypatch):
+    monkeypatch.setattr("p2pledger.engine.gossip.draining._WAVE_BYTES", 1)
+    monkeypatch.setattr("p2pledger.engine.gossip.draining._MAX_UNDRAINED_BYTES", 600_000)
+    began = []
+
+    async def publish():
+        began.append(len(began))
+        await origin.publish("frames", bytes([began[-1]]) * 300_000)
+
+    async with chain(2) as (origin, sensor), line_to(origin) as line, gossip.listen() as recorder:
+        frames, alerts = recorder.subscribe("frames"), sensor.subscribe("alerts")
+        await recorder.join(line.address)
+        line.is_open = False
+        async with trio.open_nursery() as nursery:
+            for _ in range(20):
+                nursery.start_soon(publish)
+            await await_until(lambda: len(began) == 20)
+            await origin.publish("alerts", b"open")
+            assert (await alerts.receive()).sequence == 2
+            line.is_open = True
+        assert [each.data[0] for each in await take(frames, 20)] == began
+
+
 async def test_an_alert_passes_the_data_that_a_node_relays_for_another():
     async with gossip.listen() as origin, line_to(origin) as line, chain(2) as (relay, recorder):
         frames, alerts = recorder.subscribe("frames"), relay.subscribe("alerts")

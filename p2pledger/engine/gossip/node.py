@@ -142,15 +142,18 @@ class Node:
             data = _validate_data(data)
         self._driver.check_loop()
         await anyio.lowlevel.checkpoint_if_cancelled()
+        await self._wait_for_queue()  # The calls ahead of this one may leave the subscribers behind.
         is_paced = len(data) >= LARGE_MESSAGE_BYTES and self._driver.waits
         if is_paced and (self._mesh.draining.is_behind or self._pacing.locked()):
             async with self._pacing:
-                await self._driver.wait_until(lambda: not self._mesh.draining.is_behind)
-                await self._enqueue(topic, data)
+                while self._mesh.draining.is_behind or self._mesh.queued_bytes >= _MAX_QUEUED_BYTES:
+                    await self._driver.wait_until(lambda: not self._mesh.draining.is_behind)
+                    await self._wait_for_queue()
+                self._enqueue(topic, data)
         else:
-            await self._enqueue(topic, data)
+            self._enqueue(topic, data)
 
-    async def _enqueue(self, topic: str, data: bytes) -> None:
+    async def _wait_for_queue(self) -> None:
         mesh = self._mesh
         must_wait = mesh.queued_bytes >= _MAX_QUEUED_BYTES or (mesh.queued_bytes and monotonic() > self._next_yield_s)
         if must_wait or self._publishing.locked():
@@ -161,6 +164,9 @@ class Node:
                 if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
                     self._driver.wake_transport()
                     await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
+
+    def _enqueue(self, topic: str, data: bytes) -> None:
+        mesh = self._mesh
         self._driver.check_open()
         if not mesh.queued_bytes:
             self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
