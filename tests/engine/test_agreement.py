@@ -57,3 +57,10 @@ def test_the_next_round_asks_for_the_shortest_page_of_a_stream():
     query, page = (b"account", 5, b"", 0, 1_000, 50), (9, (), ((8, b"", 0, ((1,), (2,)), ()), (9, b"", 0, ((1,),), ())))
     assert narrow_query("executions", query, Answer(0, "", page)) == (b"account", 5, b"", 0, 3, 50)
     assert narrow_query("executions", query, Answer(0, "", (9, (), ()))) == query
+
+
+def test_the_height_beside_a_clock_is_confirmed_too():
+    """A false one would report a draft as expired that can still settle."""
+    now_ms = 1_800_000_000_000
+    assert agreed_height("clock", (10**6, now_ms, 9), (7, now_ms + 1, 9)) is None
+    assert agreed_height("clock", (10**6, now_ms, 9), (8, now_ms + 1, 9), (7, now_ms + 2, 9)) == 7

@@ -120,8 +120,8 @@ def _content_of(kind: str, arguments: Value, result: tuple[Value, ...], height: 
             return at, ("state", code, operation, len(root), rule)
         case "current" | "read_index", (int(at), bool()):
             return at, ("height", at)
-        case "clock", (int(), int(time_ms), rules_version):
-            return 0, ("clock", time_ms // _CLOCK_STEP_MS, rules_version)
+        case "clock", (int(at), int(time_ms), rules_version):
+            return at, ("clock", time_ms // _CLOCK_STEP_MS, rules_version)
         case "block", (block, bytes(), codes):  # Each node collects a certificate of its own.
             return 0, ("block", block, codes)
         case "lookup", (int(at), tuple(lines)) if None not in lines:  # A missing receipt is a fact about one height.
