@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.schema.schemas import Operation
 
 app = typer.Typer(help="Send transactions.", no_args_is_help=True)
+_SEARCH_TIMEOUT_S: Final = 60
 _Paying = Annotated[
     Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json", "draft", "for_approval")
 ]
@@ -262,7 +263,7 @@ def show(
 ) -> None:
     """Look up the outcome of a transaction. Exit code 1 if it was refused, or is not on the ledger.
 
-    Nodes keep an outcome until its transaction expires; earlier ones need an index.
+    Once a transaction has expired, its outcome needs an index, or its whole id and --valid-until.
 
     \b
     Example: p2pledger tx show ID
@@ -272,7 +273,8 @@ def show(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.preparing.references import find_unique_match
     from p2pledger.client.api.reading.labels import fetch_refusal_labels
-    from p2pledger.client.api.reading.transaction_lookup import is_past, outcomes_from_index
+    from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, is_past, outcomes_from_index
+    from p2pledger.engine.rpc.connection import TimedOut
     from p2pledger.primitives.chain.validity import validity_text
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
@@ -303,7 +305,15 @@ def show(
             answer = await client.lookup([(last, wanted)])
             if line := answer.lines[0]:
                 labels.update(await fetch_refusal_labels(client, line.rule))
-            return wanted, last, answer.height, line, line is not None or await is_past(client, last, answer.height)
+                return wanted, last, answer.height, line, True
+            if not await is_past(client, last, answer.height):
+                return wanted, last, answer.height, None, False
+            with trio.move_on_after(_SEARCH_TIMEOUT_S):  # The state has forgotten it, whether or not it has settled.
+                outcome = await OutcomeSearch(client).find_by_id(wanted, last)
+                labels.update(await fetch_refusal_labels(client, outcome.rule))
+                return wanted, last, answer.height, outcome if outcome.height else None, True
+            what = f"the blocks were not searched within {_SEARCH_TIMEOUT_S} s, so the transaction may have settled"
+            raise TimedOut(what, hint="Ask a node that keeps an index")
 
     wanted, valid_until, final_height, line, is_decided = trio.run(run)
     if common.as_json:
@@ -325,7 +335,7 @@ def show(
         if not is_decided:
             echo("it may still become final; is --valid-until the number that was printed when it was sent?")
         else:
-            echo("it can no longer become final; one that was final long ago is not remembered under its id")
+            echo("it can no longer become final, if --valid-until is the number that was printed when it was sent")
     else:
         Ending(wanted, valid_until, line.height, line.code, line.operation, line.rule, labels=labels).print_outcome()
     if line is None or line.code != 0:

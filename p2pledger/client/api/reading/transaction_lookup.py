@@ -66,6 +66,10 @@ class OutcomeSearch:
         That has ``open_until`` unless a final block has passed the transaction's deadline.
         """
         valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
+        return await self.find_by_id(identifier, valid_until)
+
+    async def find_by_id(self, identifier: bytes, valid_until: int) -> Outcome:
+        """Like ``find``, for a caller that lacks the transaction's bytes."""
         async with self._lock:
             if identifier not in self._scan.wanted:
                 self._scan = _Scan(frozenset((identifier, *self._unfinished())))
