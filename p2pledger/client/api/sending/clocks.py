@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 import trio
 
 from p2pledger.client.api.reading.queries import Queries
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.primitives.chain.validity import deadline_after, is_deadline
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.responses.queries import CLOCK_QUERY, ClockAnswer
+from p2pledger.primitives.text.parsers import parse_json
 
 _MAX_AGE_MS: Final = 60_000
 _MAX_DOUBTFUL_AGE_MS: Final = 1_000
@@ -28,6 +31,15 @@ async def read_node_clock(client: Queries) -> ClockAnswer:
     return decode_reply(ClockAnswer, CLOCK_QUERY, await client.query(CLOCK_QUERY))
 
 
+async def _read_node_skew_ms(client: Queries) -> int:
+    """Return how far a trusted node's clock is ahead of the validators' median, or 0 if that is unknown."""
+    if client._trusts_node:
+        with suppress(RequestFailed):
+            [text] = await client.query("health")
+            return int(parse_json(str(text)).get("clock_skew_ms") or 0)
+    return 0
+
+
 class SigningClock:
     """Reads the node's clock again whenever this machine's has run or jumped by a minute."""
 
@@ -37,6 +49,8 @@ class SigningClock:
         """Returns how far a development cluster's clocks were advanced."""
         self._reading: trio.Event | None = None
         self._node: ClockAnswer | None = None
+        self._excess_ms = 0
+        """How far both this machine and the validators find the node's clock ahead."""
         self._read_ms: int | None = None
         self._read_s = 0.0
 
@@ -57,8 +71,8 @@ class SigningClock:
     async def deadline(self, validity_s: float, *, is_cached: bool = True) -> int:
         """Return the deadline of a transaction that lasts this long, or 0 if the network takes none.
 
-        Only the node's clock counts, since blocks are dated by the validators. A wrong reading can only get the
-        transaction refused. Other validators confirm the reading of an untrusted node.
+        It counts from the node's clock, since blocks are dated by the validators. Other validators confirm the reading
+        of an untrusted node. A fast clock is corrected: its transactions would be refused now, and valid later.
         """
         if is_cached:
             await self._refresh(self._own_ms())
@@ -66,7 +80,7 @@ class SigningClock:
             await self._read()
         if self._node is None or not Gate.DEADLINES.applies(self._node.rules_version):
             return 0
-        deadline_ms = deadline_after(self._node_ms(), validity_s)
+        deadline_ms = deadline_after(self._node_ms() - self._excess_ms, validity_s)
         return deadline_ms if is_deadline(deadline_ms) else 0
 
     async def is_in_force(self, gate: Gate) -> bool:
@@ -92,8 +106,11 @@ class SigningClock:
                 return
         own_ms, self._reading = self._own_ms(), trio.Event()
         try:
-            self._node = await read_node_clock(self._client)
-            self._read_ms, self._read_s = own_ms, trio.current_time()
+            node, read_s = await read_node_clock(self._client), trio.current_time()
+            lead_ms = node.time_ms - self._own_ms()
+            skew_ms = await _read_node_skew_ms(self._client) if lead_ms >= _MAX_AGE_MS else 0
+            self._node, self._excess_ms = node, max(0, min(lead_ms, skew_ms))
+            self._read_ms, self._read_s = own_ms, read_s
         finally:
             self._reading.set()
             self._reading = None

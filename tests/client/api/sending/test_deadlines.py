@@ -3,8 +3,10 @@
 from types import SimpleNamespace
 
 import pytest
+import trio
 
 from p2pledger import Cluster
+from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
@@ -84,3 +86,19 @@ async def test_a_draft_lasts_a_day(cluster):
         await ledger.sign(late)
     assert (await ledger.submit(late)).reason is Reason.EXPIRED
     assert (await ledger.submit(timely)).height == first.check().height
+
+
+async def test_the_clients_of_a_node_with_a_fast_clock_are_served():
+    async with Cluster(4, seed=7, processes=False, opening=False) as cluster:
+        fast = cluster.nodes[0]
+        cluster.skew(fast, 3_600_000)
+        ledger = await cluster.ledger("broker-1", node=fast)
+        for _ in range(600):  # The node measures its skew at each heartbeat.
+            if (await health_of(ledger.client)).clock_problem:
+                break
+            await trio.sleep(0.05)
+        for channel, terms in ("call", {}), ("draft", {"valid_for_s": 86_400}):
+            _, signed = await opening(cluster, ledger, channel, **terms)
+            assert (await ledger.client.submit_and_wait([signed], timeout_s=10))[0].ok
+        operations = [await ledger.operation("open_channel", owner="broker-1", channel="keyed")]
+        assert (await ledger.client.transact(operations, *await ledger.signing(operations), once="T-1")).ok
