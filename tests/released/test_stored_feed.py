@@ -10,7 +10,6 @@ from p2pledger.client.api.sending.outbox import Outbox
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
 from p2pledger.engine.server.feed.feed_files import FeedReader
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
-from p2pledger.market.history import feed_record
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.transactions import SignedTransaction
@@ -33,7 +32,7 @@ def test_a_store_with_trade_records_and_bundles_replays_to_its_root(facts, run):
 
 
 def test_a_stored_feed_gives_the_index_that_executing_its_blocks_gives(facts):
-    """If this fails after a change to a block's history, raise the format in ``feed_record.py``."""
+    """If this fails after a change to a block's history, ``feed_record.py`` must no longer accept the format."""
     genesis, height = load_genesis(NODE), facts["fed"]["height"]
     with (
         closing(FinalBlockReader(NODE, genesis.network_id, load_keypair(NODE).public_key)) as finals,
@@ -47,7 +46,7 @@ def test_a_stored_feed_gives_the_index_that_executing_its_blocks_gives(facts):
             while follower.behind:
                 follower.advance()
         assert (fed.height, content(fed)) == (height, content(rebuilt))
-    assert followers[0].replayed == (0 if feed_record._FORMAT == 1 else height)
+    assert followers[0].replayed == 0
 
 
 def test_an_outbox_has_its_unsent_bundle(facts):

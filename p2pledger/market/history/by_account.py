@@ -10,7 +10,8 @@ and handles all other events. An account's entries are:
     that concern it
 
 A record's retirement from the state is not an event. Rows of REPLAY are not kept, since the outcomes of the
-transactions say the same. ``marks.py`` has the keys by which records are found.
+transactions say the same. ``marks.py`` has the keys by which records are found, and ``subjects.py`` the
+postings by which a security's events and the transactions that name a party are found.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ from p2pledger.market.history.packed import (
 from p2pledger.market.history.program_streams import streams_of_runs
 from p2pledger.market.history.report import movement_of, reported_items
 from p2pledger.market.history.statuses import STATUS_EVENTS, reference_of, status_entries
+from p2pledger.market.history.subjects import instruction_keys, security_keys, with_named
 from p2pledger.market.history.subtrees import changed_subtrees
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.blocks import Block
@@ -119,7 +121,8 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
     header, after, retired = block.header, outcome.version, marks.retired_places(outcome)
     tables, states = after.changed_tables(before), (after, before)
     parts = _parts(before, after, tables, header.height)
-    found = {*marks.record_marks(retired), *marks.transaction_marks(outcome, batches, states)}
+    unusual = list(marks.unusual_transactions(outcome, batches))
+    found = {*marks.record_marks(retired), *marks.transaction_marks(outcome, unusual, states)}
     if Table.BENEFICIARIES in parts:
         found |= marks.share_marks(parts[Table.BENEFICIARIES])
     executions: list[ExecutionEntry] = []
@@ -136,12 +139,13 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
             # The records lack the views' indexes, which are most of the changes, and are not searched.
             changes = ((key, before.get(table, key), row) for key, _, row in core.read_records(parts[table]))
             found.update(marks.row_marks(table, changes, states))
+    packed = rest.journal.packed(header.height, parts, rest.places + places_of(found, header.height))
     return History(
         *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules),
         header=header.encode(),
         tables=_roots(after, tables),
         retirement=marks.encode_retirement(after, retired) if retired else b"",
-        **views_of(rest.journal.packed(header.height, parts, rest.places + places_of(found, header.height))),
+        **views_of(with_named(packed, outcome, batches, unusual)),
     )
 
 
@@ -222,7 +226,8 @@ def _add_report(
             )  # fmt: skip
             accounts = (source, target) if source and target and source != target else (source or target,)
             event = entry, *[next(causes[account]) for account in accounts]
-            rest.journal.add(event, [OF_ACCOUNT + account for account in accounts], number, position)
+            keys = *(OF_ACCOUNT + account for account in accounts), *security_keys([moved.asset])
+            rest.journal.add(event, keys, number, position)
             if isinstance(item, core.PlainMovement) and item.code == PlaceOffer.code:
                 written = int(Table.OFFERS), item.controller
         elif isinstance(item, RowWritten):
@@ -263,8 +268,11 @@ def _add_statuses(
                 references.append((key, reference_of(old)))
             continue
         entries, accounts, reference = status_entries(table, (key, old, new), writer, (before, after), books)
+        keys = [OF_ACCOUNT + account for account in accounts]
+        if table == _INSTRUCTIONS:
+            keys += instruction_keys(books[new is not None], key)
         for entry in entries:
-            rest.journal.add((entry,), [OF_ACCOUNT + account for account in accounts], writer, position)
+            rest.journal.add((entry,), keys, writer, position)
         if old is None:
             references.append((key, reference))
     return [(marks.reference_mark(text), int.from_bytes(key[:3], "big")) for key, text in references if text]

@@ -113,7 +113,7 @@ _SKIPPED_KINDS: Final = {int(table): b"" for table in Table if table not in _UNS
 _CONTRACTS: Final = int(Table.CONTRACTS)
 _NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
-_IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
+IDENTIFIER: Final = re.compile(b"\xc4\x20(?=(.{32}))", re.DOTALL)
 """Finds each 32-byte string in MessagePack data."""
 _NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
 
@@ -224,33 +224,35 @@ def row_marks(table: int, changes: Iterable[Change], states: Sequence[core.Versi
             yield reference_mark(reference), int.from_bytes(key[1:4], "big")
         if key[0] not in _SKIPPED_KINDS[table]:
             named.update([key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)])
-            named.update(_IDENTIFIER.findall(before or b""), _IDENTIFIER.findall(after or b""))
+            named.update(IDENTIFIER.findall(before or b""), IDENTIFIER.findall(after or b""))
     yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
     if table in _NAME_CONTRACTS:
         yield from ((each[:8], IN_TABLE + table) for each in _contracts_among(named, states))
 
 
-def transaction_marks(
-    outcome: Outcome, batches: Sequence[core.Columns], states: Sequence[core.Version]
-) -> Iterator[Mark]:
-    """Yield search keys for the instructions and contracts that a block's transactions name.
-
-    Only program calls, refused transactions and transactions that ran in Python are searched.
-    """
+def unusual_transactions(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int, bytes]]:
+    """Yield (index, bytes) of a block's program calls, refused transactions and transactions that ran in Python."""
     wanted, first = set(outcome.told), 0
     wanted.update(start + index for start, records in outcome.calls for index, _ in records_in(records))
     if any(outcome.codes[::4]) or any(outcome.codes[1::4]):
         wanted.update(index for index in range(len(outcome)) if outcome.codes[4 * index : 4 * index + 2] != b"\0\0")
     for columns in batches if wanted else ():
         for index in wanted.intersection(range(first, first + columns.count)):
-            data = columns.transaction(index - first)
-            identifiers = set(_IDENTIFIER.findall(data))
-            named = _instructions_among(identifiers, states) + _contracts_among(identifiers, states)
-            if outcome.receipt(index).code in _NOT_IN_STATE:
-                operations = SignedTransaction.decode(data, limit_bytes=len(data)).transaction.operations
-                named += [getattr(each, "instruction", b"") for each in operations]
-            yield from ((each[:8], index + 1) for each in named if each)
+            yield index, columns.transaction(index - first)
         first += columns.count
+
+
+def transaction_marks(
+    outcome: Outcome, unusual: Iterable[tuple[int, bytes]], states: Sequence[core.Version]
+) -> Iterator[Mark]:
+    """Yield search keys for the instructions and contracts that a block's ``unusual_transactions`` name."""
+    for index, data in unusual:
+        identifiers = set(IDENTIFIER.findall(data))
+        named = _instructions_among(identifiers, states) + _contracts_among(identifiers, states)
+        if outcome.receipt(index).code in _NOT_IN_STATE:
+            operations = SignedTransaction.decode(data, limit_bytes=len(data)).transaction.operations
+            named += [getattr(each, "instruction", b"") for each in operations]
+        yield from ((each[:8], index + 1) for each in named if each)
 
 
 def _instructions_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:

@@ -5,8 +5,10 @@
     ROOTS       a table                      its root
     RECENT      that of a view's index row   the row
     SUBTREES    a table and a first byte     the hash of these rows (``subtrees.py``)
-    POSTINGS    an account or a stream       the offsets of its events in the journal, 4 bytes each
+    POSTINGS    an account, a stream or a    the offsets of its events in the journal, 4 bytes each
+                subject (``subjects.py``)
     JOURNAL     the height, and a number     this piece of the journal
+    UNSETTLED   a list and an instruction    nothing; the index derives it (``market/index/unsettled.py``)
     94 to 96    that of a stored row         a pointer, record or loose row of trades, for proofs (``stored_table``)
 
 The *journal* has each event of the block once, however many accounts or streams it concerns: its size in 4 bytes, and
@@ -37,10 +39,12 @@ from p2pledger.primitives.responses.history import (
     RowVersion,
 )
 
-ROOTS, RECENT, SUBTREES, POSTINGS, JOURNAL = range(64, 69)
+ROOTS, RECENT, SUBTREES, POSTINGS, JOURNAL, UNSETTLED = range(64, 70)
 OF_ACCOUNT: Final = b"\0"
 OF_STREAM: Final = b"\1"
-"""The byte that prefixes a stream's key, as opposed to an account's, in the key space POSTINGS."""
+OF_SECURITY: Final = b"\2"
+NAMED: Final = b"\3"
+"""The bytes that prefix the kinds of key in the key space POSTINGS."""
 PIECE_BYTES: Final = 1_024
 PIECE_KEY: Final = Struct(">QI")
 MAX_IN_BLOCK: Final = 1 << 24
@@ -65,17 +69,18 @@ class Packed:
     """A block's history as packed records.
 
     ``parts`` has the records of each key space except ROOTS and JOURNAL. ``places`` has the search keys with their
-    positions.
+    positions. ``has_subjects`` is false without the postings of ``subjects.py``, as in the feed of release 0.7.0.
     """
 
     height: int
     parts: Mapping[int, bytes]
     journal: bytes = b""
     places: bytes = b""
+    has_subjects: bool = False
 
     def streams(self) -> list[bytes]:
         """Return the accounts and the streams that have entries."""
-        return [key[1:] for key, _, _ in core.read_records(self.parts.get(POSTINGS, b""))]
+        return [key[1:] for key, _, _ in core.read_records(self.parts.get(POSTINGS, b"")) if key < OF_SECURITY]
 
     def items(self) -> int:
         """Estimate the memory used: an item per record and per mark. Long rows and events count by size."""

@@ -7,6 +7,7 @@ falls behind, and catches up later.
     follower.py    from the node's feed into the index; execution.py executes the blocks that the feed lacks
     store.py       writes the file, with run_writer.py; upgrade.py and migration.py bring an older one up to date
     reader.py      reads it, through packed_layer.py and runs.py, or legacy_layer.py
+    unsettled.py   the lists of hindered and failed trades
     past.py        the views of the market at any height
     retired.py     finds retired records; record_proofs.py proves them
     pruning.py     forgets old history

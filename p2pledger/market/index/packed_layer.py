@@ -26,7 +26,7 @@ from p2pledger.market.history.packed import (
 )
 from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
 from p2pledger.market.index.queries import Queries
-from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, selected, stream_number
+from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, pages_of, selected, stream_number
 
 _SORTED_IN_MEMORY: Final = 100_000
 """The most records that are sorted in memory. More are sorted on disk."""
@@ -106,6 +106,32 @@ class PackedLayer:
                     found += core.read_records(core.merge_records([records], *Selection(low, high + b"\0")))
         return found
 
+    def changes_of(self, table: int, prefixes: Sequence[bytes], first: int, last: int) -> set[tuple[int, bytes]]:
+        def read() -> set[tuple[int, bytes]]:
+            return {
+                (height, key)
+                for run in self._runs.of_changes(table, first, last)
+                for prefix in filter(run.may_have, prefixes)
+                for records, _ in selected([run], Selection(prefix, prefix + BEHIND_ALL, first, last))
+                for key, height, _ in core.read_records(records)
+            }
+
+        return self._runs.attempt(read)
+
+    def keys_naming(self, table: int, first: int, last: int, names: Sequence[bytes]) -> set[bytes]:
+        def read() -> set[bytes]:
+            runs = *self._runs.of_state(table, first), *self._runs.of_changes(table, first + 1, last)
+            return {
+                key
+                for run in {(run.first, run.last, run.size): run for run in runs}.values()
+                for records in pages_of(run)
+                if (present := [name for name in names if name in records])
+                for key, _, row in core.read_records(records)
+                if any(name in key or name in (row or b"") for name in present)
+            }
+
+        return self._runs.attempt(read)
+
     def changes(
         self, table: int, first: int, last: int, prefix: bytes, *, only_deletions: bool = False
     ) -> Iterator[tuple[int, bytes, bytes | None]]:
@@ -154,6 +180,12 @@ class PackedLayer:
             read = partial(self._entries, _Journal(self, height, is_whole=accounts is None))
             for _, key, postings in own:
                 yield height, key[1:], tuple(read(key[1:], offsets_in(postings or b""), explained, slice(None)))
+
+    def posted(self, keys: Collection[bytes], first: int, last: int, is_backwards: bool) -> Iterator[Listed]:
+        streams = (self._postings(key, first, last, is_backwards=is_backwards) for key in keys)
+        for height, found in groupby(merge(*streams, key=itemgetter(0), reverse=is_backwards), itemgetter(0)):
+            offsets = sorted(set(offsets_in(b"".join([postings for _, postings in found]))))
+            yield Listed(height, len(offsets), partial(self._entries, _Journal(self, height), b"", offsets, False))
 
     def status_events(self, first: int, last: int) -> Iterator[tuple[int, Sequence[Any]]]:
         pages = self._records(JOURNAL, PIECE_KEY.pack(first, 0), PIECE_KEY.pack(last + 1, 0), first, last)

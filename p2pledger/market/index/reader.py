@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.market.history.packed import MAX_IN_BLOCK, PLACE_BYTES, RECENT
-from p2pledger.market.index.layer import BEHIND_ALL, Layer
+from p2pledger.market.index.layer import BEHIND_ALL, Layer, Listed
 from p2pledger.market.index.legacy_layer import ADDED_TABLES, LegacyLayer
 from p2pledger.market.index.packed_layer import PackedLayer
 from p2pledger.market.index.queries import Queries, translate_errors
@@ -45,6 +45,10 @@ CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """The refusal codes after which the same transaction may still have another outcome in another block."""
 _LISTS: Final = "SELECT data FROM runs CROSS JOIN places USING (run) WHERE list = ? >> (16 - bits)"
+_SUBJECTS_FROM: Final = """
+SELECT value FROM meta WHERE name = 'subjects_from'
+    AND (SELECT value FROM meta WHERE name = 'subjects_until') = (SELECT max(height) FROM blocks)
+"""
 _EVERYBODY: Final = bytes(32)
 
 
@@ -149,6 +153,20 @@ class IndexReader:
         """The first height for which the index has headers, table roots and search keys. Format 2 stored none."""
         [(first,)] = self._rows("SELECT min(height) FROM headers")
         return self.height + 1 if first is None else int(first)
+
+    @property
+    def subjects_from(self) -> int:
+        """The first height that has the postings of ``history/subjects.py`` and the lists of ``unsettled.py``.
+
+        Earlier releases write neither. So it is above every height while one of them has written the newest block.
+        """
+        found = self._rows(_SUBJECTS_FROM)
+        return found[0][0] if found else NEWEST
+
+    @property
+    def postings_from(self) -> int:
+        """The first height for which ``posted`` finds the events of accounts. The legacy layer has those before it."""
+        return 0 if isinstance(self._layers[0][0], PackedLayer) else min(self._layers[0][1] + 1, NEWEST)
 
     @property
     def block(self) -> bytes:
@@ -424,6 +442,37 @@ class IndexReader:
     def status_events(self, first: int, last: int) -> Iterator[tuple[int, Sequence[Any]]]:
         """Yield (height, entry) for each change of a record's status, by height. An entry may come repeatedly."""
         return self._of_period(first, last, lambda layer, *heights: layer.status_events(*heights))
+
+    def posted(self, keys: Collection[bytes], first: int, last: int, *, newest_first: bool = False) -> Iterator[Listed]:
+        """Yield the entries under any of these keys of POSTINGS, block by block, each entry once.
+
+        The cost follows the blocks that have any. ``first`` must be at least ``postings_from``.
+        """
+        return self._of_period(first, last, lambda _, low, high: self._packed.posted(keys, low, high, newest_first))
+
+    def keys_naming(self, table: int, first: int, last: int, names: Sequence[bytes]) -> set[bytes]:
+        """Return the keys of at least those rows that contain one of these byte strings at any of these heights.
+
+        It searches the stored pages without decoding them. ``first`` must be at least ``postings_from`` - 1.
+        """
+        found = self._packed.keys_naming(table, first, last, names)
+        self._require_state(first)
+        return found
+
+    def changes_of(self, table: int, prefixes: Collection[bytes], first: int, last: int) -> set[tuple[int, bytes]]:
+        """Return (height, key) of the changes between two heights to the rows with these keys or 32-byte prefixes.
+
+        ``first`` must be at least ``postings_from``.
+        """
+        found = self._packed.changes_of(table, sorted(prefixes), first, last)
+        self._require_state(first - 1)
+        return found
+
+    @property
+    def _packed(self) -> PackedLayer:
+        layer = self._layers[-1][0]
+        assert isinstance(layer, PackedLayer), "the index has not been migrated"
+        return layer
 
     def _of_period(self, first: int, last: int, read: Callable[[Layer, int, int], Iterator[_T]]) -> Iterator[_T]:
         """Read a range of heights from the layers.

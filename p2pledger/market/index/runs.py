@@ -173,6 +173,15 @@ def merged(parts: Sequence[bytes], versions: int = core.ALL_VERSIONS) -> bytes:
     return parts[0] if is_done else core.merge_records(parts, *Selection(versions=versions))
 
 
+def pages_of(run: Run) -> Iterator[bytes]:
+    """Yield the records of each page of a run."""
+    number, until = 0, b""
+    while until != END:
+        for records, until in run.pages(number, _MAX_PAGES):  # noqa: B007
+            number += 1
+            yield records
+
+
 def selected(runs: Sequence[Run], selection: Selection) -> Iterator[Page]:
     """Yield the selected records of several runs in parts, each with the key at which the next part begins."""
     start, end, *others = selection

@@ -48,6 +48,7 @@ from p2pledger.market.history.packed import (
     RECENT,
     ROOTS,
     SUBTREES,
+    UNSETTLED,
     Packed,
     packed_of,
 )
@@ -62,7 +63,8 @@ from p2pledger.market.index.reader import (
     IndexReader,
     unfit,
 )
-from p2pledger.market.index.runs import merged
+from p2pledger.market.index.runs import NEWEST, merged
+from p2pledger.market.index.unsettled import UnsettledLists
 from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
 from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 
@@ -193,6 +195,7 @@ class Index(IndexReader):
 
     def _forget_cached(self) -> None:
         vars(self).pop("_runs", None)
+        self._unsettled: UnsettledLists | None = None
         self._unlisted: tuple[int, int] | None = None
         """The last height covered by a look-up run, and the number of transactions and search keys added since."""
 
@@ -286,8 +289,21 @@ class Index(IndexReader):
         with self._transaction():
             self._write_blocks(histories, packed)
             self._write_root(root)
+            packed = self._add_lists(packed)
             if self._write_records(histories, packed):
                 self._forget_recent(histories[-1].time_ms - _RECENT_MS)
+
+    def _add_lists(self, packed: Sequence[Packed]) -> list[Packed]:
+        """Return the blocks with their changes to the lists of ``unsettled.py``, and record ``subjects_from``."""
+        if not all(each.has_subjects for each in packed):
+            self._unsettled = None
+            return list(packed)
+        first, height = self.subjects_from, packed[0].height - 1
+        if self._unsettled is None:
+            self._unsettled = UnsettledLists(self, height, is_outdated=first == NEWEST)
+        marks = ("subjects_from", min(first, height + 1)), ("subjects_until", packed[-1].height)
+        self._writer.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", marks)
+        return list(map(self._unsettled.add_changes, packed))
 
     def _write_records(self, histories: Sequence[History], packed: Sequence[Packed]) -> bool:
         """Write the blocks' packed records. Return whether the log was flushed."""
@@ -307,6 +323,8 @@ class Index(IndexReader):
                     counts |= estimate_trade_rows(counts)
         if VIEW_INDEX_TABLE in counts:
             counts[RECENT] = counts[VIEW_INDEX_TABLE]
+        if self._unsettled is not None:
+            counts[UNSETTLED] = self._unsettled.size
         first, last = histories[0].height, histories[-1].height
         recent = merged([*spaces.pop(RECENT, ()), core.pack_record(RECENT_MARK, last, b"")], core.NEWEST_VERSIONS)
         parts = [(RECENT, recent), *((space, merged(spaces.pop(space))) for space in list(spaces))]

@@ -51,6 +51,16 @@ void p2l_events_post_to_account(struct p2l_events *events, const uint8_t account
     post(events, posting, 1 + 32, number, sequence, offset);
 }
 
+void p2l_events_post_to_security(struct p2l_events *events, const uint8_t asset[16], uint32_t number, uint32_t sequence,
+                                 uint32_t offset)
+{
+    uint8_t posting[P2L_POSTING] = {2};
+    if (asset[P2L_ISIN - 1] == 0)
+        return;
+    memcpy(posting + 1, asset, P2L_ISIN);
+    post(events, posting, 1 + P2L_ISIN, number, sequence, offset);
+}
+
 void p2l_events_post_to_stream(struct p2l_events *events, char kind, const uint8_t *name, size_t size, uint32_t sequence,
                                uint32_t offset)
 {
@@ -106,6 +116,7 @@ void p2l_move_end(struct p2l_events *events, const struct p2l_event *event, stru
     p2l_events_post_to_account(events, move->source != NULL ? move->source : move->target, move->number, sequence, offset);
     if (has_two_accounts(move))
         p2l_events_post_to_account(events, move->target, move->number, sequence, offset);
+    p2l_events_post_to_security(events, move->asset, move->number, sequence, offset);
     move->is_done = 1;
 }
 

@@ -73,7 +73,7 @@ int p2l_block_events(struct p2l_events *events);
 
 /* Between the files ---------------------------------------------------------------------------------------------- */
 
-enum { P2L_IN_TABLE = 0xffff00, P2L_CAUSE_TEXT_MAX = 100 };
+enum { P2L_IN_TABLE = 0xffff00, P2L_CAUSE_TEXT_MAX = 100, P2L_ISIN = 12 };
 
 /* An event while it is encoded. The longest is a fill's movement, with two causes. */
 struct p2l_event {
@@ -101,6 +101,9 @@ static inline struct p2l_span p2l_word(const char *word)
 uint32_t p2l_events_add(struct p2l_events *events, const struct p2l_event *event);
 void p2l_events_post_to_account(struct p2l_events *events, const uint8_t account[32], uint32_t number, uint32_t sequence,
                                 uint32_t offset);
+/* It does nothing for an asset whose code is shorter than an ISIN. */
+void p2l_events_post_to_security(struct p2l_events *events, const uint8_t asset[16], uint32_t number, uint32_t sequence,
+                                 uint32_t offset);
 void p2l_events_post_to_stream(struct p2l_events *events, char kind, const uint8_t *name, size_t size, uint32_t sequence,
                                uint32_t offset);
 void p2l_events_mark(struct p2l_events *events, const uint8_t mark[8], uint32_t number);

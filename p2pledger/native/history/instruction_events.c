@@ -85,6 +85,13 @@ static int add_instruction(struct p2l_events *events, const uint8_t key[32], uin
         if (earlier == i)
             p2l_events_post_to_account(events, accounts[i], writer, AFTER_MOVEMENTS + position, offset);
     }
+    for (int i = 0; i < leg_count; i++) {
+        int earlier = 0;
+        while (memcmp(legs[earlier].asset, legs[i].asset, P2L_ISIN) != 0)
+            earlier++;
+        if (earlier == i)
+            p2l_events_post_to_security(events, legs[i].asset, writer, AFTER_MOVEMENTS + position, offset);
+    }
     if (is_new && reference.size > 0) {
         struct p2l_sha256 hash;
         uint8_t digest[32];

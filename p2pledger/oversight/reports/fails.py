@@ -14,11 +14,12 @@ from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.rows import IsoReason, require_instruction
 from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.index.past import Past
+from p2pledger.market.index.unsettled import ended_fails, failed_trades, is_failing
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import require_asset
-from p2pledger.oversight.reports.instructions import Instructions
+from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.names import party_text
-from p2pledger.oversight.reports.outcomes import Timeline, is_failing
+from p2pledger.oversight.reports.outcomes import Timeline, may_have_failed
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.deferred import dataclass
@@ -72,13 +73,8 @@ def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ..
     """Return the current fails, oldest first. With ``after``, include those that ended above that height."""
     found: list[Fail] = []
     instructions = Instructions(past, read)
-    failing = (each for each in instructions.open() if is_failing(each.row))
-    ended = (
-        instructions.at(change.key, change.height)
-        for change in (() if after is None else instructions.ended(after))
-        if change.before.startswith(("failing", "locked"))  # Only its lock and its end take the status of a fail away.
-    )
-    for each in chain(failing, ended):
+    failing = (each for each in instructions.open(failed_trades(past.index, read.block.height)) if is_failing(each.row))
+    for each in chain(failing, () if after is None else _ended(past, read, instructions, after)):
         key, row = each.key, each.row
         if not (row.is_principal and instructions.may_read(each)):
             continue
@@ -91,6 +87,14 @@ def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ..
         status = "failing" if row.is_open else "settled" if row.final.height else "cancelled"
         found += _lines(then, key, status, past.index.time_at(timeline.ended or read.block.height) or 0)
     return tuple(sorted(found, key=lambda fail: (-fail.age, fail.reference, fail.id)))
+
+
+def _ended(past: Past, read: Reading, instructions: Instructions, after: int) -> Iterator[Found]:
+    """Yield at least those instructions that have failed, and have ended above the height ``after``."""
+    ends = ended_fails(past.index, max(after, past.index.base), read.block.height)
+    if ends is None:
+        ends = ((each.height, each.key) for each in instructions.ended(after) if may_have_failed(each.before))
+    return (instructions.at(key, height) for height, key in ends)
 
 
 def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fail]:

@@ -10,9 +10,9 @@ import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain, groupby
+from itertools import chain, groupby, starmap
 from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import market_of
@@ -20,9 +20,12 @@ from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.indexes import open_candidates
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.history.packed import STATUS_EVENT
+from p2pledger.market.index.layer import Listed
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
+from p2pledger.oversight.reports.selection import Selection
 from p2pledger.oversight.reports.successors import made_from
 from p2pledger.primitives.market.instructions import Origin
 
@@ -48,6 +51,14 @@ class Change(NamedTuple):
     @property
     def is_end(self) -> bool:
         return self.after.startswith(_ENDED) and not self.before.startswith(_ENDED)
+
+
+class BlockChanges(NamedTuple):
+    """The status changes of a block. With a selection, ``movements`` has the entries of the selected movements."""
+
+    height: int
+    changes: list[Change]
+    movements: Sequence[Any] | None = None
 
 
 class Found(NamedTuple):
@@ -100,9 +111,13 @@ class Instructions:
             return True
         return concerns(Reading(found.books.state, read.block, read.reader, read.scope), found.key, found.row)
 
-    def open(self) -> Iterator[Found]:
-        """Yield the instructions that are open at the report's last height, with one entry for each matched pair."""
-        index, height, candidates = self._index, self._read.block.height, open_candidates(self._read)
+    def open(self, among: Sequence[bytes] | None = None) -> Iterator[Found]:
+        """Yield the instructions that are open at the report's last height, with one entry for each matched pair.
+
+        ``among`` limits them to these identifiers.
+        """
+        index, height = self._index, self._read.block.height
+        candidates = open_candidates(self._read) if among is None else among
         for start in range(0, len(candidates), _WINDOW_EVENTS):
             self._check_time()
             keys, state = candidates[start : start + _WINDOW_EVENTS], BulkState(index, height)
@@ -112,17 +127,39 @@ class Instructions:
             state.fetch(fetch_pointers(index, [row.pair for row in rows.values() if row.pair], height))
             yield from (Found(key, row, height, books) for key, row in rows.items() if row.is_open and row.is_principal)
 
-    def ended(self, after: int) -> Iterator[Change]:
+    def ended(self, after: int, selection: Selection | None = None) -> Iterator[Change]:
         """Yield the settlements, cancellations and rejections above a height."""
-        blocks = self.blocks(max(after, self._base))
-        return (change for _, changes in blocks for change in changes if change.is_end)
+        blocks = self.selected_blocks(max(after, self._base), selection)
+        return (change for block in blocks for change in block.changes if change.is_end)
+
+    def selected_blocks(
+        self, after: int, selection: Selection | None, *, newest_first: bool = False
+    ) -> Iterator[BlockChanges]:
+        """Yield the blocks above ``after`` that have selected events, and all blocks that the selection lacks."""
+        last = self._read.block.height
+        first = last + 1 if selection is None else min(max(after + 1, selection.first), last + 1)
+        earlier = starmap(BlockChanges, self._blocks(range(after + 1, first), newest_first))
+        if selection is None or first > last:
+            return earlier
+        selected = map(self._selected, self._index.posted(selection.keys, first, last, newest_first=newest_first))
+        return chain(selected, earlier) if newest_first else chain(earlier, selected)
+
+    def _selected(self, block: Listed) -> BlockChanges:
+        self._check_time()
+        entries = block.read(slice(None))
+        changes = _changes_in(block.height, (entry for entry in entries if entry[1] == STATUS_EVENT))
+        self._find_records({block.height: changes})
+        return BlockChanges(block.height, changes, [entry for entry in entries if entry[1] != STATUS_EVENT])
 
     def blocks(self, after: int, *, newest_first: bool = False) -> Iterator[tuple[int, list[Change]]]:
         """Yield (height, status changes) for each block above ``after``.
 
         Blocks are read on demand in growing batches, so stopping early is cheap.
         """
-        heights, size = range(after + 1, self._read.block.height + 1)[:: -1 if newest_first else 1], 1
+        return self._blocks(range(after + 1, self._read.block.height + 1), newest_first)
+
+    def _blocks(self, heights: range, newest_first: bool) -> Iterator[tuple[int, list[Change]]]:
+        heights, size = heights[:: -1 if newest_first else 1], 1
         while heights:
             window, heights = heights[:size], heights[size:]
             found = dict(self._changes(*sorted((window[0], window[-1]))))
@@ -147,10 +184,8 @@ class Instructions:
         self._read.version.get(InstructionRow.table, bytes(32))
 
     def _changes(self, first: int, last: int) -> Iterator[tuple[int, list[Change]]]:
-        table = int(InstructionRow.table)
         for height, entries in groupby(self._index.status_events(first, last), itemgetter(0)):
-            events = {entry[3]: entry[5:7] for _, entry in entries if entry[2] == table and entry[6]}
-            yield height, [Change(height, key, *statuses) for key, statuses in sorted(events.items())]
+            yield height, _changes_in(height, map(itemgetter(1), entries))
 
     # --- parts, allocations and novated sides -------------------------------------------------------------------------
 
@@ -246,6 +281,12 @@ class Instructions:
                 if change.after.startswith("cancelled") or books.row(Pieces, Pieces.key(change.key))
             )
         return {piece: key for key, row in rows if row.is_principal for piece in made_from(books, key, row)}
+
+
+def _changes_in(height: int, status_events: Iterable[Any]) -> list[Change]:
+    table = int(InstructionRow.table)
+    statuses = {entry[3]: entry[5:7] for entry in status_events if entry[2] == table and entry[6]}
+    return [Change(height, key, *pair) for key, pair in sorted(statuses.items())]
 
 
 def _may_be_side(found: Found) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields
 from decimal import Decimal
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import sub_accounts_of
@@ -29,10 +29,16 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.instructions import Change, Found, Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.pairing import Deal, Pairing, legs_of_sale, price_of, total_by_asset
+from p2pledger.oversight.reports.selection import select_trades
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.board import AcceptQuote
+from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.responses.executions import trade_id
 from p2pledger.primitives.text.amounts import amount_of
 
 _MAX_CACHED: Final = 65_536
+_OPERATION: Final = -1
+"""The position of ``MovementEntry.operation`` in a stored entry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +100,8 @@ def trades(
         names = (pricing.name(side, leg.asset) for leg in legs for side in (leg.giver, leg.taker))
         return instructions.may_read(found) and (not wanted_party or wanted_party in names)
 
-    for height, changes in instructions.blocks(after, newest_first=newest_first):
+    selection = select_trades(past.index, read, after, party, asset)
+    for height, changes, movements in instructions.selected_blocks(after, selection, newest_first=newest_first):
         found = [
             trade
             for each, moment in first_settled(instructions, changes, is_told)
@@ -102,7 +109,7 @@ def trades(
         ]
         read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
         if not venue:
-            found += pricing.of_transactions(past, height)
+            found += pricing.of_transactions(past, height, _trading_transactions(movements))
         found += pricing.of_books(past, height)
         if not venue:
             found += pricing.of_sales(past, height)
@@ -110,6 +117,16 @@ def trades(
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
             if is_wanted and trade.security.startswith(asset):
                 yield trade
+
+
+def _trading_transactions(movements: Sequence[Any] | None) -> set[int] | None:
+    """Return the positions of the transactions that may trade by these movements; None for all of their block.
+
+    An offer that is taken may have been placed by any earlier one.
+    """
+    if movements is None or any(entry[_OPERATION] in (TakeOffer.code, AcceptQuote.code) for entry in movements):
+        return None
+    return {entry[0] - 1 for entry in movements if entry[_OPERATION] == Transfer.code}
 
 
 def first_settled(
@@ -159,9 +176,9 @@ class _Pricing:
             )
             yield self._label(trade, delivery)
 
-    def of_transactions(self, past: Past, height: int) -> Iterator[SettledTrade]:
+    def of_transactions(self, past: Past, height: int, only: set[int] | None) -> Iterator[SettledTrade]:
         time_ms, scope = past.index.time_at(height) or 0, self._read.scope
-        for identifier, deals in self._pairing.of_transactions(past, height):
+        for identifier, deals in self._pairing.of_transactions(past, height) if only != set() else ():
             for part, (way, delivery, payment) in enumerate(_lines(deals), 1):
                 if any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg):
                     yield self._label(

@@ -7,23 +7,25 @@ the block's time is used. Network delay between venue and node is excluded.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from itertools import chain
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.server.observability.timings import read_timing
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms
-from p2pledger.market.features.settlement.rows import Moment
+from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
+from p2pledger.market.features.settlement.rows import InstructionRow, Moment
+from p2pledger.market.features.settlement.views.reports import status
 from p2pledger.market.history.execution_streams import TAPE_STREAMS, label_of
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
-from p2pledger.oversight.reports.instructions import Instructions
+from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.names import party_text
-from p2pledger.oversight.reports.outcomes import Timeline
+from p2pledger.oversight.reports.outcomes import Timeline, may_have_failed
+from p2pledger.oversight.reports.selection import select_accounts, venue_accounts
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.market.instructions import Origin
 
@@ -75,15 +77,15 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         return first_attempt_ms(books, require_calendar(books, calendar), day, entry.time_ms, rules_version)
 
     instructions = Instructions(past, read)
-    ended = (instructions.at(change.key, change.height) for change in instructions.ended(after))
-    for each in chain(instructions.open(), ended):
+    for each, last_open_status in _candidates(past, read, instructions, after):
         row = each.row
         if row.origin is not Origin.VENUE or not instructions.may_read(each):
             continue
         # A part is no first outcome of its trade, and a block has those of its allocations.
         if instructions.is_partial_settlement(each) or instructions.is_allocated(each):
             continue
-        timeline, venue = Timeline(past, each.key, row, each.height), named(row.by)
+        timeline = Timeline(past, each.key, row, each.height, may_have_failed=may_have_failed(last_open_status))
+        venue = named(row.by)
         reported = timeline.first_failing() if timeline.last_failing else timeline.ended
         if not reported:
             counts[venue]["waiting"] += 1
@@ -105,6 +107,16 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         values = count["settled"], count["failed"], count["cancelled"], count["waiting"], *times, count["measured"]
         lines.append(VenueTimes(venue, *values, count["book_trades"]))
     return tuple(lines)
+
+
+def _candidates(past: Past, read: Reading, instructions: Instructions, after: int) -> Iterator[tuple[Found, str]]:
+    """Yield at least the venues' instructions that are open or ended above ``after``, with their last open status."""
+    accounts, among = venue_accounts(past.index, read.block.height), None
+    if accounts is not None and read.has_indexes:
+        among = [key for key, _ in read.candidates(OPEN_INSTRUCTIONS, InstructionRow, accounts)]
+    yield from ((each, status(each.row)) for each in instructions.open(among))
+    for change in instructions.ended(after, None if accounts is None else select_accounts(past.index, accounts)):
+        yield instructions.at(change.key, change.height), change.before
 
 
 def _reported_at(past: Past, height: int) -> tuple[int, bool]:

@@ -30,7 +30,7 @@ from p2pledger.market.features.obligations.views import owed_by, owed_to
 from p2pledger.market.features.payments.indexes import WAITING_PAYMENTS
 from p2pledger.market.features.recovery.indexes import GUARDIANS_CHANGES, PENDING_RECOVERIES
 from p2pledger.market.features.repo.indexes import LATE_REPOS, REPO_DEBTS, WAITING_AGREEMENTS
-from p2pledger.market.features.settlement.indexes import UNPAID_PENALTIES, queued_instructions
+from p2pledger.market.features.settlement.indexes import UNPAID_PENALTIES
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -41,13 +41,14 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
+from p2pledger.market.index.unsettled import IN_TIME
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.schemas import within
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.services.web.instructions import IN_TIME, QUEUED
+from p2pledger.services.web.instructions import QUEUED, open_tasks
 from p2pledger.services.web.network import validators
 from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Limit, Resource, read
@@ -183,14 +184,13 @@ def _penalties(context: ReadContext, own: _Own) -> _Items:
 def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool) -> _Items:
     """Yield the failing instructions if ``is_failing``, and otherwise the unmatched and blocked ones.
 
-    Unmatched and failed instructions are recognised by the kind of their scheduled task, and are read first. The many
-    instructions that await their first settlement attempt come next, because some may be on hold. These are decoded
-    only if their bytes match ``_HINDRANCES``.
+    Unmatched and failed instructions are recognised by the kind of their scheduled task, and are read first. Those
+    that await their first settlement attempt come next, because some may be on hold. They are many at a height without
+    a list of hindered trades, so they are decoded only if their bytes match ``_HINDRANCES``.
     """
     read = context.read
-    tasks: Iterable[tuple[int, bytes]] = ((key[8], key[9:]) for key in read.task_keys())
-    if own is not None:
-        tasks = ((each.kind, each.reference) for each in queued_instructions(read, own)) if own else ()
+    keys = open_tasks(context, own or (), only_hindered=True) if own is None or own else ()
+    tasks = ((key[8], key[9:]) for key in keys)
 
     def candidates() -> Iterator[bytes]:
         waiting = []

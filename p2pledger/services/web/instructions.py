@@ -10,9 +10,11 @@ from typing import Annotated, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import customer_of, holder_of
-from p2pledger.market.features.settlement.indexes import queued_instructions
+from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, queued_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.holdings.due import DueItem, DueKind, due_key
+from p2pledger.market.index.unsettled import IN_TIME, hindered_tasks
+from p2pledger.market.reading.indexes import listed_parts
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.matching import NO_PLACE, PlaceOfTrade, TradeBreaks
@@ -28,8 +30,6 @@ MaybeAccount = Annotated[Account, OPTIONAL]
 Word = Annotated[str, within(0, 35)]
 AfterDue = Annotated[bytes, within(0, 41)]
 QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY, DueKind.UNMATCHED_TIMEOUT)
-IN_TIME: Final = ("", "FUTU", "CYCL")
-"""The reason codes of instructions that only wait for their settlement time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,22 +76,33 @@ def instructions(
         after = page.next
 
 
-def open_of(
-    context: ReadContext, accounts: Collection[bytes], after: bytes = b""
-) -> Iterator[tuple[bytes, InstructionReasons]]:
-    """Yield each open trade that the reader may see, once, with the key of its scheduled task.
+def open_tasks(
+    context: ReadContext, accounts: Collection[bytes], after: bytes = b"", *, only_hindered: bool
+) -> Iterator[bytes]:
+    """Return the keys of scheduled tasks after ``after``, in order, among which are those of the open trades.
 
-    With ``accounts``, yield only their trades, and of a matched pair their own instruction. The search goes through the
-    scheduled tasks, so settled instructions do not slow it down.
+    The trades are those of the ``accounts``, or else everybody's. Settled instructions do not slow the search down.
+    """
+    read = context.read
+    hindered = hindered_tasks(context.past.index, context.height, after) if only_hindered else None
+    if not (accounts and read.has_indexes):
+        return read.task_keys(after) if hindered is None else hindered
+    if hindered is not None:
+        own = set(listed_parts(read.version, OPEN_INSTRUCTIONS, accounts, b""))
+        return (key for key in hindered if key[-32:][: OPEN_INSTRUCTIONS.width] in own)
+    keys = (due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(read, accounts))
+    return (key for key in keys if key > after)
+
+
+def _open_trades(
+    context: ReadContext, accounts: Collection[bytes], keys: Iterable[bytes]
+) -> Iterator[tuple[bytes, InstructionReasons]]:
+    """Yield the open trades of these scheduled tasks that the reader may see, each with its task's key.
+
+    With ``accounts``, yield only their trades, and of a matched pair their own instruction.
     """
     books = context.read.books
     brokers = {holder_of(books, each) for each in accounts if customer_of(books, each) in accounts}
-    keys: Iterable[bytes] = context.read.task_keys(after)
-    if accounts and context.read.has_indexes:
-        own_keys = (
-            due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(context.read, accounts)
-        )
-        keys = (key for key in own_keys if key > after)
     for key in keys:
         item = DueItem.of(key)
         row = books.row(InstructionRow, item.reference) if item.kind in QUEUED else None
@@ -112,7 +123,7 @@ def _queue(context: ReadContext, party: bytes, after: bytes, limit: int, *, is_s
     accounts = context.read.with_managed(context.read.accounts(party) if party else ())
 
     def lines() -> Iterator[tuple[bytes, ReasonLine]]:
-        for key, found in open_of(context, accounts, after):
+        for key, found in _open_trades(context, accounts, open_tasks(context, accounts, after, only_hindered=is_stuck)):
             line = found.told.line
             code = next((side.code for side in found.sides if side.account in accounts), line.code)
             if (line.settlement == "failing" or code not in IN_TIME) is is_stuck:

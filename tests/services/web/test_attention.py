@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.index.runs import NEWEST
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instructions import Leg, Origin, SetHold
@@ -45,7 +46,7 @@ def look_at(market, reader="regulator"):
         raise refusal
 
     past = SimpleNamespace(
-        index=SimpleNamespace(at=lambda height: market.version, block_at=lambda height: b""),
+        index=SimpleNamespace(at=lambda height: market.version, block_at=lambda height: b"", subjects_from=NEWEST),
         reader=lambda *session: Reader(market.version, *session),
         block_context=lambda height: market.place,
         last_height=last_height,

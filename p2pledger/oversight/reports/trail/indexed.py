@@ -1,7 +1,8 @@
 """The evidence of a trail from the index, without executing blocks.
 
 The marks of an instruction or contract name its blocks (``market/history/marks.py``), so the cost is proportional to
-its steps. For a party or an instrument, the changes of the period are read in order.
+its steps. The blocks of a party or an instrument are found by ``selected.py``, or else all changes of the period are
+read in order.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from p2pledger.market.index.retired import retired_at
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.oversight.reports.trail.evidence import Candidates, Place, select_evidence
+from p2pledger.oversight.reports.trail.selected import Activity, selected_changes
 from p2pledger.oversight.reports.trail.steps import Evidence
 from p2pledger.oversight.reports.trail.subject import RECORDS, Subject
 from p2pledger.primitives.responses.history import ENTRY_KINDS, MovementEntry
@@ -30,13 +32,15 @@ from p2pledger.primitives.responses.history import ENTRY_KINDS, MovementEntry
 def is_indexed(past: Past, subject: Subject, after: int) -> bool:
     """Return whether to read this trail from the index.
 
-    For the whole life of a party or an instrument, re-execution is faster.
+    For the whole life of a party or an instrument that has no selection, re-execution is faster.
     """
     after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
     return past.index.marked_from <= max(after, past.index.base) + 1 and (subject.kind in RECORDS or after > 0)
 
 
-def indexed_evidence(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[Evidence]:
+def indexed_evidence(
+    past: Past, read: Reading, subject: Subject, after: int, selected: Activity | None = None
+) -> Iterator[Evidence]:
     """Yield a subject's evidence from the index, for the blocks above ``after`` up to the height of ``read``.
 
     Raises Pruned if the index lacks one of them.
@@ -44,8 +48,11 @@ def indexed_evidence(past: Past, read: Reading, subject: Subject, after: int) ->
     index, last = past.index, read.block.height
     past.require_state(max(after, subject.entry_height - 1))
     after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
-    blocks = _of_record if subject.kind in RECORDS else _of_period
-    for height, places, numbers in blocks(index, subject, after, last):
+    if selected is None:
+        blocks = (_of_record if subject.kind in RECORDS else _of_period)(index, subject, after, last)
+    else:
+        blocks = ((height, places, set()) for height, places in selected_changes(index, subject, selected, after, last))
+    for height, places, numbers in blocks:
         block, batches = block_at(past, height)
         ids, codes, _ = index.receipts(height)
         causes = partial(_causes, index, subject, height, numbers)

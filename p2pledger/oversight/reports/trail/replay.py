@@ -1,7 +1,7 @@
 """Makes a trail from the index (``indexed.py``), or by executing a node's chain again.
 
-Re-execution is used for the whole life of a party or an instrument, and blocks that an earlier release has indexed. It
-compares each state with the root in the next header.
+Re-execution is used for the whole life of a very active party or instrument, and blocks that an earlier release has
+indexed. It compares each state with the root in the next header.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.oversight.reports.trail.evidence import Candidates, Place, select_evidence
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed
+from p2pledger.oversight.reports.trail.selected import activity_of
 from p2pledger.oversight.reports.trail.steps import Evidence, Step, step_of
 from p2pledger.oversight.reports.trail.subject import Subject
 from p2pledger.primitives.chain.blocks import Header
@@ -40,8 +41,10 @@ class Replayed:
 
 def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[Step]:
     """Yield the steps of a subject's audit trail above the height ``after``, as far as the reader may see them."""
-    if is_indexed(past, subject, after):
-        yield from (step_of(each, read.scope, subject) for each in indexed_evidence(past, read, subject, after))
+    selected = activity_of(past.index, subject, after, read.block.height)
+    if selected or is_indexed(past, subject, after):
+        steps = indexed_evidence(past, read, subject, after, selected)
+        yield from (step_of(each, read.scope, subject) for each in steps)
         return
     for block in replay(past, read.block.height, after):
         if block.header.height > after and (evidence := evidence_of(block, subject, read)):
