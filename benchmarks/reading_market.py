@@ -48,7 +48,7 @@ MIN_INVESTORS: Final = 200
 INVESTOR: Final = "Investor 000123"
 """An investor with ten trades, of which one is open, and a refused transfer."""
 _SEED: Final = 7
-_CALENDAR: Final = "RT"
+CALENDAR: Final = "RT"
 """It settles in real time, on every day."""
 _UNITS: Final = 10**8
 _PAGE: Final = 1_000
@@ -106,7 +106,7 @@ class _Builder:
     def _terms(self) -> Iterator[_Job]:
         depository, venue = self._accounts[DEPOSITORY], self._accounts[VENUE]
         hours = NO_OFFSET, (), (), 0, 1_440, 0
-        yield [SetCalendar(depository, _CALENDAR, *hours, Lateness.MOVE, real_time=True)], [DEPOSITORY]
+        yield [SetCalendar(depository, CALENDAR, *hours, Lateness.MOVE, real_time=True)], [DEPOSITORY]
         yield [SetVenue(depository, asset_id(BOND), venue, True)], [DEPOSITORY]
         yield from (([AuthoriseVenue(self._accounts[name], venue, True)], [name]) for name in BROKERS)
 
@@ -126,7 +126,7 @@ class _Builder:
             delivery = Leg(seller, buyer, bond if is_of_venue else share, quantity)
             legs = delivery, Leg(buyer, seller, cash, 3_600 * quantity + number % 97)
             today = time.time_ns() // 10**6 // DAY_MS
-            terms = f"T-{number}", today, today + 365 * is_open, _CALENDAR, 0, len(legs), legs
+            terms = f"T-{number}", today, today + 365 * is_open, CALENDAR, 0, len(legs), legs
             if is_of_venue:
                 yield [Instruct(self._accounts[VENUE], number.to_bytes(16), Origin.VENUE, b"", *terms)], [VENUE]
             else:
