@@ -173,7 +173,13 @@ class Envelope:
 
 
 def _all(element: Element, path: str) -> list[Element]:
-    return element.findall("/".join(f"{{*}}{name}" for name in path.split("/")))
+    """Return the elements at a path of names in any namespace. ``findall`` takes several times as long for that."""
+    found = [element]
+    for name in path.split("/"):
+        suffix = f"}}{name}"
+        if not (found := [x for each in found for x in each if x.tag.endswith(suffix) or x.tag == name]):
+            break
+    return found
 
 
 def _text(element: Element, *paths: str, under: str = "") -> str:
