@@ -19,6 +19,9 @@ class KeyRing(Mapping[str, Keypair], IndexedNames):
     def list_public_keys(self) -> list[bytes]:
         """Return the distinct public keys, without reading the keys."""
 
+    @abstractmethod
+    def loaded_keypairs(self) -> list[Keypair]: ...
+
     def values(self) -> ValuesView[Keypair]:
         return _Keypairs(self)
 
@@ -54,6 +57,22 @@ class _ByPublicKey(Mapping[bytes, Keypair]):
 
     def __len__(self) -> int:
         return len(self._ring.list_public_keys())
+
+
+class RingBackedKeys(Mapping[bytes, Keypair]):
+    """The keys in ``loaded`` and those of a ring, by public key. A key that is used is added to ``loaded``."""
+
+    def __init__(self, loaded: dict[bytes, Keypair], ring: KeyRing) -> None:
+        self._loaded, self._ring = loaded, _ByPublicKey(ring)
+
+    def __getitem__(self, public_key: bytes) -> Keypair:
+        return self._loaded.get(public_key) or self._loaded.setdefault(public_key, self._ring[public_key])
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(dict.fromkeys((*self._loaded, *self._ring)))
+
+    def __len__(self) -> int:
+        return len({*self._loaded, *self._ring})
 
 
 class _PublicKeys(Mapping[str, bytes], IndexedNames):

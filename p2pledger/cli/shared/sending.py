@@ -226,10 +226,11 @@ async def with_key(
 async def find_repeated(client: Client, remote: RemoteNetwork, once: str, request: bytes, by: str) -> Ending | None:
     """Return the first outcome of a command that cannot be built any more. ``by`` names its fee payer, if known."""
     from p2pledger.client.api.sending.idempotency import find_first_of_call
+    from p2pledger.primitives.key_rings import by_public_key
 
     if not once:
         return await _finish_interrupted(client)
-    keys = [each.public_key for each in remote.consortium.member_keys.values()]
+    keys = by_public_key(remote.consortium.member_keys.values())
     account = remote.names.find_account(by) if by else None
     at_ms, _ = await client.signing_clock.signing_times()
     first = await find_first_of_call(client, once, request, account or b"", keys, at_ms)

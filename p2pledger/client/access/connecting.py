@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,7 @@ from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.key_rings import KeyRing
 from p2pledger.primitives.keys import Keypair
 
 
@@ -55,9 +56,11 @@ async def connect(
             await client._note_first_height()
             if outbox:
                 client.keep_outbox(outbox)
-            keypairs = [*map(_load_keypair, keys), *remote.consortium.member_keys.values()]
+            local = remote.consortium.member_keys
+            keypairs = [*map(_load_keypair, keys), *_loaded_keypairs(local)]
             key_files = partial(load_keys, remote.directory)
             ledger = Ledger(client, keypairs, remote.ahead_ms, key_files=key_files, open_wallet=open_wallet)
+            ledger._resolver.add_keys(local)
             async with _stop_signers_on_exit(ledger, keys, remote.consortium.node_keys.values()):
                 yield ledger
         return
@@ -104,8 +107,12 @@ async def _stop_signers_on_exit(
     try:
         yield
     finally:
-        loaded = (*ledger._keypairs, *node_keys)
+        loaded = (*ledger._resolver.loaded_keypairs.values(), *node_keys)
         await stop_signers(keypair for keypair in loaded if not any(keypair is each for each in given))
+
+
+def _loaded_keypairs(keys: Mapping[str, Keypair]) -> Iterable[Keypair]:
+    return keys.loaded_keypairs() if isinstance(keys, KeyRing) else keys.values()
 
 
 def _follow_key_files(client: Client, keys: Iterable[str | Path | Keypair]) -> None:

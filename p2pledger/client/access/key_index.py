@@ -109,6 +109,9 @@ class IndexedKeys(KeyRing):
         self._scan()
         return [key for (key,) in self._query("SELECT DISTINCT public_key FROM files")]
 
+    def loaded_keypairs(self) -> list[Keypair]:
+        return list(self._loaded.values())
+
     def _find(self, condition: str, values: tuple[bytes, ...], may_be_outdated: Callable[[], bool]) -> Keypair | None:
         """Return the key in the last file that meets a condition. ``may_be_outdated`` is asked if no entry does."""
         with self._lock:

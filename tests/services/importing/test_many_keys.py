@@ -4,8 +4,9 @@ import pytest
 
 from p2pledger.client.access import keyfiles
 from p2pledger.client.access.keyfiles import KeyFile
+from tests.oversight.reports.conftest import Market
 from tests.round_trips import counted_queries
-from tests.services.importing.imports import ANN, BO, BOND, MARKET, Desk, desk, trade
+from tests.services.importing.imports import ANN, BO, BOND, MARKET, TODAY, Desk, desk, trade
 
 __all__ = ["desk"]
 NAMES = [f"Investor {number}" for number in range(100)]
@@ -39,6 +40,19 @@ def test_the_files_decide_the_round_trips_and_the_keys_that_are_read(desk: Desk,
     with counted_queries() as queries:
         assert desk.run(dry_run=True, **CUSTOMERS).tables["holdings"].present == len(CUSTOMERS["holdings"])
     assert queries.total() - queries["holdings"] < len(NAMES), queries
+
+
+def test_the_library_and_the_commands_read_only_the_keys_that_sign(desk: Desk, monkeypatch) -> None:
+    desk.run(**CUSTOMERS)
+    commands = Market(desk.cluster.directory, TODAY)
+    assert commands.run("holdings", NAMES[0]).code == 0  # It indexes the new keys.
+    read, load = [], KeyFile.load
+    monkeypatch.setattr(KeyFile, "load", lambda path: read.append(path.stem) or load(path))
+    with desk.ledger() as ledger:
+        ledger.transfer(NAMES[0], NAMES[1], "CNY@ICBC", 1).check()
+    done = commands.run("tx", "transfer", NAMES[1], NAMES[0], "CNY@ICBC", 1)
+    assert done.code == 0, done.talk
+    assert {name for name in read if name.startswith("Investor")} == set(NAMES[:2])
 
 
 def test_a_trade_of_local_parties_that_the_file_no_longer_names_is_found(desk: Desk) -> None:

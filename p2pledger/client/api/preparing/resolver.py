@@ -34,6 +34,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.key_rings import KeyRing, RingBackedKeys, public_keys_by_name
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
@@ -100,7 +101,8 @@ class Resolver:
         key_files: Callable[[], Mapping[str, Keypair]],
     ) -> None:
         self._client, self._key_files = client, key_files
-        self._keypairs = {keypair.public_key: keypair for keypair in keypairs}
+        self.loaded_keypairs = {keypair.public_key: keypair for keypair in keypairs}
+        self._keypairs: Mapping[bytes, Keypair] = self.loaded_keypairs
         self.all_names: Names | None = None
         """The whole directory, if it was read and no lookup has contradicted it since."""
         self.all_names_height = 0
@@ -120,19 +122,26 @@ class Resolver:
         self._cache_generation = client.times_restored, client.times_lost
 
     @property
-    def keypairs(self) -> dict[bytes, Keypair]:
+    def keypairs(self) -> Mapping[bytes, Keypair]:
         """The local keys, and the successors of rotated ones, by public key."""
         for old, new in self._client.key_replacements.successors.items():
             if old in self._keypairs:
-                self._keypairs.setdefault(new.public_key, new)
+                self.loaded_keypairs.setdefault(new.public_key, new)
         return self._keypairs
 
-    def read_key_files(self) -> dict[str, bytes]:
+    def read_key_files(self) -> Mapping[str, bytes]:
         """Add the keys in the key files to ``keypairs``, and return their public keys by name."""
         files = self._key_files()
-        for keypair in files.values():
-            self.keypairs.setdefault(keypair.public_key, keypair)  # A known key may have been unlocked.
-        return {name: keypair.public_key for name, keypair in files.items()}
+        self.add_keys(files)
+        return public_keys_by_name(files)
+
+    def add_keys(self, files: Mapping[str, Keypair]) -> None:
+        """Add keys to ``keypairs``. A known key stays, since it may have been unlocked."""
+        if isinstance(files, KeyRing):
+            self._keypairs = RingBackedKeys(self.loaded_keypairs, files)
+        else:
+            for keypair in files.values():
+                self.loaded_keypairs.setdefault(keypair.public_key, keypair)
 
     def drop_outdated(self) -> None:
         """Forget everything if a session has ended or a snapshot was restored, and a directory below a read barrier."""
