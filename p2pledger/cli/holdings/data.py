@@ -264,7 +264,7 @@ def sql(
 
         query = decode_text(read_stream(sys.stdin.buffer, "stdin"), "stdin")
     with (
-        closing(Session(Limits(seconds, memory_mib))) as session,
+        closing(Session(Limits(seconds, memory_mib), echo)) as session,
         selected(directory, node, reader, first, last, asset, party) as (folder, source),
     ):
         result, height = session.query(folder, source.selection, query), source.selection.last

@@ -88,7 +88,7 @@ def check(
             raise InvalidInput(str(source.scope.refusal("the whole ledger")), code="not_entitled")
         height = source.selection.last
         with (
-            closing(Session(Limits(seconds, memory_mib))) as session,
+            closing(Session(Limits(seconds, memory_mib), echo)) as session,
             _opened(path, directory, source.past.genesis.network_id) as found,
         ):
             for rule in chosen:

@@ -7,6 +7,7 @@ tables.py       the tables, and how their rows follow from the index
 movements.py    the movements of a block in one list
 business.py     the tables postings and trades
 formats.py      Parquet, CSV and JSON Lines; arrow.py has what needs pyarrow
+cache.py        derived rows as Parquet beside the index, for SQL and Parquet exports
 export.py       tables as files of 1,000 blocks
 follow.py       a data set that is kept current: rounds.py cuts its files, data_set.py commits them to destination.py
 checking.py     files against the exported blocks; register_proofs.py proves a register without them

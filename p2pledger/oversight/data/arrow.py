@@ -1,4 +1,4 @@
-"""Rows as Arrow batches, for Parquet and for SQL. Only this file and the SQL worker need pyarrow."""
+"""Rows as Arrow batches, for Parquet and for SQL. Only this file, the cache and the SQL worker need pyarrow."""
 
 from __future__ import annotations
 
@@ -43,12 +43,15 @@ def values_of(batch: pyarrow.RecordBatch) -> Iterator[tuple[Any, ...]]:
 
 
 def write_parquet(
-    file: IO[bytes], columns: Sequence[Column], pages: Iterable[Sequence[Row]], notes: Mapping[str, str]
-) -> None:
-    """Write a Parquet file with a row group for each page. ``notes`` become the file's metadata."""
+    file: IO[bytes], columns: Sequence[Column], batches: Iterable[pyarrow.RecordBatch], notes: Mapping[str, str]
+) -> int:
+    """Write a Parquet file with a row group for each batch, and return its number of rows. ``notes`` are metadata."""
+    count = 0
     with pyarrow.parquet.ParquetWriter(file, schema_of(columns).with_metadata(notes), compression="zstd") as writer:
-        for page in pages:
-            writer.write_batch(batch_of(columns, page))
+        for batch in batches:
+            writer.write_batch(batch)
+            count += batch.num_rows
+    return count
 
 
 def read_parquet(path: Path, columns: Sequence[Column], page: int) -> Iterator[tuple[Any, ...]]:

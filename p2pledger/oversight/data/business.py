@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from functools import cache, lru_cache, partial
-from itertools import chain, groupby, zip_longest
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cache
+from itertools import chain, groupby, repeat, zip_longest
 from operator import itemgetter
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, reference_of_side
 from p2pledger.market.features.settlement.views.causes import given_reference
 from p2pledger.market.index.executions import may_read_execution, may_read_trade, trades_at
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.market.reading.readers import Reader
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.pairing import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
@@ -29,6 +29,10 @@ from p2pledger.primitives.text.dates import day_of_text
 
 BUCKETS: Final = {int(bucket): bucket.name.lower() for bucket in Bucket}
 LAST_DAY: Final = day_of_text("9999-12-31")
+_TRADES_AT_ONCE: Final = 256
+"""Few enough that their objects stay in the processor's cache between the steps."""
+_TOO_LARGE: Final = [10 ** (20 + decimals) for decimals in range(19)]
+"""By an asset's decimals, the least number of units that an amount column cannot hold."""
 
 
 def postings(source: Source) -> Iterator[Row]:
@@ -49,7 +53,7 @@ def postings(source: Source) -> Iterator[Row]:
         entries: Iterator[tuple[bytes, Any]] = ((account, each) for _, account, own in accounts for each in own)
         shown = (each for each in entries if each[1][1] == 0 and source.shows(height, each[1][2], each[0]))
         for page in pages(shown):
-            owners = Owners(source, (side for account, entry in page for side in (account, entry[-1])))
+            owners = source.owners((side for account, entry in page for side in (account, entry[-1])))
             for account, (
                 number,
                 _,
@@ -81,12 +85,11 @@ def postings(source: Source) -> Iterator[Row]:
                 )  # fmt: skip
 
 
-def trades(source: Source) -> Iterator[Row]:
-    """Yield the trades that ended in the period, then those that are open at its end."""
-    yield from finished_trades(source)
+def open_trades(source: Source) -> Iterator[Row]:
+    """Yield the trades that are open at the end of the period."""
     found, height = _Trades(source), source.selection.last
     still_open = (each for each in found.of_pieces(found.instructions.open(), height) if each.is_open)
-    yield from _Block(source, height).instructed(still_open)
+    return _Block(source, height, found.scope).instructed(still_open)
 
 
 def finished_trades(source: Source) -> Iterator[Row]:
@@ -99,11 +102,8 @@ def finished_trades(source: Source) -> Iterator[Row]:
         fills = list(trades_at(source.index, height))
         if not changes and not fills and not source.index.receipts(height)[0] and not has_sales(source.past, height):
             continue
-        block, ended = _Block(source, height), dict.fromkeys(each.key for each in changes if each.is_end)
-        touched = found.of_pieces((found.instructions.at(key, height) for key in ended), height)
-        yield from block.instructed(
-            each for each in touched if not each.is_open and any(piece.key in ended for piece in each.pieces)
-        )
+        block = _Block(source, height, found.scope)
+        yield from block.instructed(found.ended(dict.fromkeys([each.key for each in changes if each.is_end]), height))
         yield from block.transacted()
         yield from block.filled(fills)
 
@@ -113,8 +113,20 @@ class _Trades:
 
     def __init__(self, source: Source) -> None:
         past, self._source = source.past, source
-        self._scope = source.scope or past.reader(past.node_key)
-        self.instructions = Instructions(past, reading_at(past, source.selection.last, self._scope))
+        self.scope = source.scope or past.reader(past.node_key)
+        self.instructions = Instructions(past, reading_at(past, source.selection.last, self.scope))
+
+    def ended(self, keys: Collection[bytes], height: int) -> Iterator[Fulfilment]:
+        """Yield the trades whose last open pieces are among these instructions, which have ended in a block."""
+        for trade in self.of_pieces(map(self.instructions.at, keys, repeat(height)), height):
+            has_ended = False
+            for piece in trade.pieces:
+                if piece.row.is_open:
+                    break
+                has_ended = has_ended or piece.key in keys
+            else:
+                if has_ended:
+                    yield trade
 
     def of_pieces(self, pieces: Iterable[Found], height: int) -> Iterator[Fulfilment]:
         """Yield each instruction's trade once. Instructions that not all sides have agreed to are skipped."""
@@ -130,11 +142,13 @@ class _Trades:
             yield found
 
     def shows(self, found: Found) -> bool:
+        if self._source.is_whole:
+            return True
         legs = legs_of(found.books, found.key) if self._source.selection.party else []
         return self._is_selected(legs, found.height) and self.instructions.may_read(found)
 
     def shows_side(self, legs: list[LegRow], height: int) -> bool:
-        may_read = (self._scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
+        may_read = (self.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
         return self._is_selected(legs, height) and any(may_read)
 
     def _is_selected(self, legs: list[LegRow], height: int) -> bool:
@@ -144,32 +158,24 @@ class _Trades:
         return not selection.party or self._source.selects(height, assets, sides)
 
 
-def _sides(deals: Sequence[Deal]) -> Iterator[bytes]:
-    return (side for deal in deals for leg in deal.deliveries for side in (leg.giver, leg.taker))
-
-
 class _Block:
-    def __init__(self, source: Source, height: int) -> None:
-        self._source, self._height, state = source, height, source.index.at(height)
-        self.books = Books(state)
-        self._party = lru_cache(4_096)(partial(holder_of, self.books))
+    def __init__(self, source: Source, height: int, scope: Reader) -> None:
+        self._source, self._height, self._owners, state = source, height, source.owners(), source.index.at(height)
+        self._party = cache(lambda account: self._owners.party(account, height))
         self._today = cache(lambda register: calendar_of(state, register).day_of(source.time_at(height) or 0))
-        self._pairing = Pairing(self.books, source.scope or source.past.reader(source.past.node_key))
+        self._pairing = Pairing(Books(state), scope, self._party, self._owners.fetch)
 
     def instructed(self, found: Iterable[Fulfilment]) -> Iterator[Row]:
-        for page in pages(found):
-            deals = [(each, list(self._pairing.of_instruction(each.trade.books, each.trade.key))) for each in page]
-            accounts = [*_sides([deal for _, own in deals for deal in own]), *(each.trade.row.by for each in page)]
-            owners = Owners(self._source, accounts)
-            for each, own in deals:
-                yield from self._rows(owners, each.trade.key, own, each)
+        for page in pages(found, _TRADES_AT_ONCE):
+            self._owners.fetch([side for each in page for leg in each.legs for side in (leg.giver, leg.taker)])
+            for each in page:
+                trade = each.trade
+                yield from self._rows(trade.key, self._pairing.of_legs(trade.row, each.legs), each)
 
     def transacted(self) -> Iterator[Row]:
         place = self._source.past, self._height
-        for transactions in pages(chain(self._pairing.of_transactions(*place), self._pairing.of_sales(*place))):
-            owners = Owners(self._source, _sides([each for _, own in transactions for each in own]))
-            for identifier, own in transactions:
-                yield from self._rows(owners, identifier, own, None)
+        for identifier, deals in chain(self._pairing.of_transactions(*place), self._pairing.of_sales(*place)):
+            yield from self._rows(identifier, deals, None)
 
     def filled(self, fills: Iterable[tuple[ExecutionEntry, ExecutionEntry, BookLabel]]) -> Iterator[Row]:
         """Yield the rows of order-book trades.
@@ -185,7 +191,7 @@ class _Block:
         )
         for page in pages(shown):
             named = (each for sale, _, book in page for each in (sale.account, sale.counterparty, book.venue))
-            owners = Owners(source, named)
+            owners = source.owners(named)
             for sale, purchase, book in page:
                 delivery, payment = legs_of_sale(sale, book)
                 sides = [
@@ -204,60 +210,75 @@ class _Block:
                     *(day if day <= LAST_DAY else None for day in (self._today(book.security[12:]),) * 2), "settled",
                 )  # fmt: skip
 
-    def _rows(self, owners: Owners, identifier: bytes, deals: Sequence[Deal], done: Fulfilment | None) -> Iterator[Row]:
-        """Yield the rows of an instruction or a transaction. The first row of a basket has its whole payment."""
-        source, height, number = self._source, self._height, 0
+    def _rows(self, identifier: bytes, deals: Sequence[Deal], done: Fulfilment | None) -> list[Row]:
+        """Return the rows of an instruction or a transaction. The first row of a basket has its whole payment."""
+        source, height, name, number = self._source, self._height, self._owners.name, 0
         found, status = (done.trade, done.status) if done else (None, "settled")
-
-        def settled(total: LegRow | None, legs: Sequence[LegRow]) -> str | None:
-            """Return the settled amount of the legs in the asset of their total, or None if it is unknown."""
-            if total is None or done is None or status == "settled":
-                return self._amount(total)[1]
-            amounts = [done.settled[leg] for leg in legs if leg.asset == total.asset]
-            return None if None in amounts else self._amount(replace(total, amount=sum(filter(None, amounts))))[1]
-
-        venue = owners.name(found.row.place_of_trade, height) if found and found.row.place_of_trade else None
-        for deal in deals:
-            payments = total_by_asset(deal.payments)
-            has_price = len(deal.deliveries) == len(payments) == 1
-            for delivery, payment in zip_longest(deal.deliveries, payments):
+        venue = name(place, height) if found and (place := found.row.place_of_trade) else None
+        rows = []
+        for way, deliveries, paid in deals:
+            payments = total_by_asset(paid)
+            has_price = len(deliveries) == len(payments) == 1
+            for delivery, payment in zip_longest(deliveries, payments):
                 number += 1
-                first, legs = delivery or deal.deliveries[0], [leg for leg in (delivery, payment) if leg]
-                sides = first.giver, first.taker
-                if not source.selects(height, (leg.asset for leg in legs), sides):
+                first = delivery or deliveries[0]
+                seller, buyer = first.giver, first.taker
+                if not source.is_whole and not self._shows(found, (seller, buyer), delivery, payment):
                     continue
-                if (
-                    not found
-                    and source.scope
-                    and not any(source.scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
-                ):
-                    continue
+                (asset, quantity), (currency, amount) = self._amount(delivery), self._amount(payment)
+                settled_quantity, settled_amount = quantity, amount
+                if done and status != "settled":
+                    settled_quantity = self._settled(done, delivery, [first])
+                    settled_amount = self._settled(done, payment, paid)
                 days = (found.row.trade_day, found.row.settle_day) if found else (self._today(first.asset[12:]),) * 2
-                yield (
-                    height, identifier.hex(), number, deal.way, venue,
-                    *(each for side in sides for each in (side.hex(), owners.name(side, height, first.asset))),
-                    *self._amount(delivery), settled(delivery, [first]),
-                    self._price(delivery, payment) if has_price else None,
-                    *self._amount(payment), settled(payment, deal.payments),
-                    *(self._reference(found, side) for side in sides),
-                    *(day if day <= LAST_DAY else None for day in days), status,
-                )  # fmt: skip
+                rows.append((
+                    height, identifier.hex(), number, way, venue,
+                    seller.hex(), name(seller, height, first.asset), buyer.hex(), name(buyer, height, first.asset),
+                    asset, quantity, settled_quantity, self._price(delivery, payment) if has_price else None,
+                    currency, amount, settled_amount, *self._references(found, seller, buyer),
+                    days[0] if days[0] <= LAST_DAY else None, days[1] if days[1] <= LAST_DAY else None, status,
+                ))  # fmt: skip
+        return rows
+
+    def _shows(self, found: Found | None, sides: Sequence[bytes], *both: LegRow | None) -> bool:
+        """Return whether the filters keep a row, and the reader may see it. An instruction has been checked before."""
+        legs, scope = [leg for leg in both if leg], self._source.scope
+        if not self._source.selects(self._height, (leg.asset for leg in legs), sides):
+            return False
+        return bool(found) or not scope or any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in legs)
+
+    def _settled(self, done: Fulfilment, total: LegRow | None, legs: Sequence[LegRow]) -> str | None:
+        """Return the settled amount of the legs in the asset of their total, or None if it is unknown."""
+        if total is None:
+            return None
+        if done.settled.count(0) == len(done.legs):
+            return decimal_text(0, self._source.asset(total.asset)[1])
+        settled = dict(zip(done.legs, done.settled, strict=True))
+        amounts = [settled[leg] for leg in legs if leg.asset == total.asset]
+        return None if None in amounts else self._amount(replace(total, amount=sum(filter(None, amounts))))[1]
 
     def _amount(self, leg: LegRow | None) -> tuple[str | None, str | None]:
         if leg is None:
             return None, None
         asset, decimals = self._source.asset(leg.asset)
-        return asset, decimal_text(leg.amount, decimals) if leg.amount < 10 ** (20 + decimals) else None
+        return asset, decimal_text(leg.amount, decimals) if leg.amount < _TOO_LARGE[decimals] else None
 
     def _price(self, delivery: LegRow, payment: LegRow) -> str | None:
-        price = price_of(*(amount_of(leg.amount, self._source.asset(leg.asset)[1]) for leg in (payment, delivery)))
-        return f"{price:f}" if price < 10**20 else None
+        asset = self._source.asset
+        value = amount_of(payment.amount, asset(payment.asset)[1])
+        price = price_of(value, amount_of(delivery.amount, asset(delivery.asset)[1]))
+        return f"{price:f}" if price < _TOO_LARGE[0] else None
 
-    def _reference(self, found: Found | None, account: bytes) -> str | None:
-        """Return one side's reference. In a matched pair, only readers of that side's account get it."""
+    def _references(self, found: Found | None, *sides: bytes) -> Sequence[str | None]:
+        """Return the two sides' references. In a matched pair, only readers of a side's account get its own."""
         if found is None:
-            return None
-        pair, scope = found.books.row(InstructionRow, found.row.pair) if found.row.pair else None, self._source.scope
-        if pair and scope and not scope.may_read(account):
-            return None
-        return given_reference(found.books, reference_of_side(found.row, pair, account, self._party)) or None
+            return None, None
+        row, books, scope = found.row, found.books, self._source.scope
+        if (pair := books.row(InstructionRow, row.pair) if row.pair else None) is None:
+            return (given_reference(books, row.name) or None,) * 2
+        return [
+            None
+            if scope and not scope.may_read(side)
+            else given_reference(books, reference_of_side(row, pair, side, self._party)) or None
+            for side in sides
+        ]

@@ -36,6 +36,8 @@ _CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))
 
 The check accepts such a difference but reports it, because a file cannot prove which release wrote it.
 """
+_TRADES: Final = ("trades", "finished_trades")
+"""In these tables earlier releases could leave out a venue that reported a trade late. That is reported likewise."""
 
 
 def ledger_parts(out: Path) -> list[Part]:
@@ -134,7 +136,8 @@ def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> 
     outdated = _compare_any_release(part.path, table, Source(past, selection))
     filters = " and ".join(filter(None, (manifest.asset, manifest.party)))
     proved = f"all rows about {filters}" if filters else "all rows"
-    return f"{proved}, except for an earlier release's reason: {outdated}" if outdated else proved
+    column = "venue" if table.name in _TRADES else "reason"
+    return f"{proved}, except for an earlier release's {column}: {outdated}" if outdated else proved
 
 
 def _compare_any_release(path: Path, table: DataTable, source: Source) -> str:
@@ -165,7 +168,8 @@ def compare(path: Path, table: DataTable, rows: Iterable[Row]) -> str:
                 if stated == value:
                     continue
                 difference = f"in row {number}, {column.name} should be {value}"
-                if (column.name, stated, value) not in _CORRECTED:
+                lacks_venue = table.name in _TRADES and column.name == "venue" and not stated
+                if not lacks_venue and (column.name, stated, value) not in _CORRECTED:
                     raise PeerFault(difference, code="wrong_row")
                 first, count = first or difference, count + 1
     except ValueError as error:

@@ -125,7 +125,7 @@ _MEANINGS: Final = {
         "cause_detail": "a transfer's reference, the instrument and record date, the netting cycle or the like",
         "trade_id": "the identifier of the instruction, of the transaction, or of a trade in an order book",
         "method": "instruction, transfer, offer, book, sale or allotment",
-        "venue": "the venue that instructed the trade, or runs the order book",
+        "venue": "the venue that instructed or reported the trade, or runs the order book",
         "execution_id": "unique in the network: the height, E, and the number in the block",
         "execution_kind": "accepted, replaced, fill, cancelled or expired",
         "symbol": "of the order book",

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, require_link
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.text.amounts import decimal_text
 
 
@@ -21,7 +21,7 @@ def cross_ledger_legs(source: Source) -> Iterator[Row]:
         and (scope is None or scope.may_read_any((leg.deliverer, leg.receiver), leg.asset))
     )
     for page in pages(shown):
-        owners = Owners(source, (side for _, _, leg in page for side in (leg.deliverer, leg.receiver)))
+        owners = source.owners((side for _, _, leg in page for side in (leg.deliverer, leg.receiver)))
         books = Books(source.state)
         for row, index, leg in page:
             asset, decimals = source.asset(leg.asset)

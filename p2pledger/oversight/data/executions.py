@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from p2pledger.market.index.executions import executions_at, may_read_execution
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import execution_id, trade_id
 from p2pledger.primitives.text.amounts import decimal_text
@@ -28,9 +28,7 @@ def executions(source: Source) -> Iterator[Row]:
         ]
         ids = source.index.receipts(height)[0] if shown else b""
         for page in pages(shown):
-            owners = Owners(
-                source, (one for each, book in page for one in (each.account, each.counterparty, book.venue))
-            )
+            owners = source.owners(one for each, book in page for one in (each.account, each.counterparty, book.venue))
             for each, book in page:
                 (asset, units), (currency, cents) = source.asset(book.security), source.asset(book.money)
                 index, fill = each.transaction - 1, tuple[str | None, ...]((None,) * 7)

@@ -15,20 +15,22 @@ import fcntl
 import json
 import os
 import re
-from collections.abc import Iterable, Iterator
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from itertools import chain, groupby
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Any, Final
 
 from p2pledger.engine import system
 from p2pledger.engine.storage.files import make_output_folder, open_output, read_bounded, sync_directory, write_output
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data import formats
-from p2pledger.oversight.data.columns import SCHEMA_VERSION, Row
+from p2pledger.oversight.data.columns import SCHEMA_VERSION
 from p2pledger.oversight.data.packages import require_packages
-from p2pledger.oversight.data.source import Source
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.data.tables import DataTable
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import InvalidInput
@@ -183,39 +185,59 @@ def _up_to_a_finalisation(source: Source) -> Source:
 
 
 def _write(source: Source, table: DataTable, parts: list[Part], form: str) -> Iterator[tuple[Part, int | None]]:
-    """Write consecutive files in one pass over the index."""
-    rows = table.rows(Source(source.past, replace(source.selection, first=parts[0].first, last=parts[-1].last)))
-    ahead = next(rows, None)
+    """Write consecutive files in one pass. Text needs each asset's decimals, so only Parquet comes from the cache."""
+    source = Source(source.past, replace(source.selection, first=parts[0].first, last=parts[-1].last))
+    if form == "parquet":
+        from p2pledger.oversight.data.arrow import write_parquet
+        from p2pledger.oversight.data.cache import Cache
 
-    def up_to(height: int) -> Iterator[Row]:
-        nonlocal ahead
-        while ahead is not None and ahead[0] <= height:
-            yield ahead
-            ahead = next(rows, None)
-
+        batches = Cache(source.index).batches(table, source, [column.name for column in table.columns])
+        rest = _Pages(batches, lambda batch, at: batch["height"][at].as_py())
+    else:
+        rest = _Pages(pages(table.rows(source), table.page), lambda page, at: page[at][0])
     for part in parts:
         notes = {**notes_of(source.past, table), "p2pledger.heights": f"{part.first}-{part.last}"}
         with whole_file(part.path) as file:
-            count = formats.write(file, form, table, up_to(part.last), notes)
+            if form == "parquet":
+                count = write_parquet(file, table.columns, rest.up_to(part.last), notes)
+            else:
+                count = formats.write(file, form, table, chain.from_iterable(rest.up_to(part.last)), notes)
         yield part, count
+
+
+class _Pages:
+    """Lists of rows, or Arrow batches, in the order of height. ``height_of`` returns that of a page's row."""
+
+    def __init__(self, found: Iterator[Any], height_of: Callable[[Any, int], int]) -> None:
+        self._found, self._height_of, self._ahead = found, height_of, next(found, None)
+
+    def up_to(self, height: int) -> Iterator[Any]:
+        """Take the rows up to a height."""
+        while (page := self._ahead) is not None:
+            if cut := bisect_right(range(len(page)), height, key=partial(self._height_of, page)):
+                yield page[:cut]
+            if cut < len(page):
+                self._ahead = page[cut:]
+                return
+            self._ahead = next(self._found, None)
 
 
 @contextmanager
 def whole_file(path: Path) -> Iterator[IO[bytes]]:
     """Write a file atomically: it gets its name only when all of it is on disk."""
-    partial = path.with_name(f"_{path.name}.partial")
+    unfinished = path.with_name(f"_{path.name}.partial")
     try:
-        with open_output(partial) as file:
+        with open_output(unfinished) as file:
             yield file
             file.flush()
             system.sync_file(file.fileno())
-        partial.replace(path)
+        unfinished.replace(path)
         sync_directory(path.parent)
     except OSError as error:
         error.filename = error.filename or str(path)
         raise
     finally:
-        partial.unlink(missing_ok=True)
+        unfinished.unlink(missing_ok=True)
 
 
 @contextmanager

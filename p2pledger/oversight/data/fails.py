@@ -10,7 +10,7 @@ from p2pledger.market.features.settlement.queue.rows import QueuedTrade
 from p2pledger.market.features.settlement.rows import legs_of, require_instruction
 from p2pledger.oversight.data.business import LAST_DAY
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.text.amounts import decimal_text
 
 
@@ -23,7 +23,7 @@ def settlement_queue(source: Source) -> Iterator[Row]:
         if source.shows(height, holding[:16], holding[16:])
     )
     for page in pages(shown):
-        owners = Owners(source, (account for *_, account in page))
+        owners = source.owners((account for *_, account in page))
         for identifier, queued, asset, account in page:
             row = require_instruction(books, identifier)
             yield (
@@ -41,7 +41,7 @@ def penalties(source: Source) -> Iterator[Row]:
         and (source.scope is None or source.scope.may_read_any((row.debtor, row.creditor)))
     )
     for page in pages(shown):
-        owners = Owners(source, (side for _, row in page for side in (row.debtor, row.creditor)))
+        owners = source.owners((side for _, row in page for side in (row.debtor, row.creditor)))
         for identifier, row in page:
             asset, decimals = source.asset(row.asset)
             money, money_decimals = source.asset(row.money)

@@ -27,6 +27,11 @@ _MAX_LINE: Final = 64 * 2**20
 
 def write(file: IO[bytes], form: str, table: DataTable, rows: Iterable[Row], notes: Mapping[str, str]) -> int:
     """Write the rows and return their number. Only Parquet stores ``notes``."""
+    if form == "parquet":
+        from p2pledger.oversight.data.arrow import batch_of, write_parquet
+
+        batches = (batch_of(table.columns, page) for page in pages(rows, table.page))
+        return write_parquet(file, table.columns, batches, notes)
     count = 0
 
     def counted() -> Iterator[Row]:
@@ -35,13 +40,8 @@ def write(file: IO[bytes], form: str, table: DataTable, rows: Iterable[Row], not
             count += 1
             yield row
 
-    if form == "parquet":
-        from p2pledger.oversight.data.arrow import write_parquet
-
-        write_parquet(file, table.columns, pages(counted(), table.page), notes)
-    else:
-        lines = (csv_lines if form == "csv" else json_lines)(table.columns, _as_text(table.columns, counted()))
-        file.writelines(line.encode() for line in lines)
+    lines = (csv_lines if form == "csv" else json_lines)(table.columns, _as_text(table.columns, counted()))
+    file.writelines(line.encode() for line in lines)
     return count
 
 

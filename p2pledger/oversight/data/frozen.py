@@ -10,15 +10,14 @@ from p2pledger.market.conditions.order_effects import OrderOver
 from p2pledger.market.conditions.parties import owned_accounts
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.text.amounts import decimal_text
 
 
 def frozen_units(source: Source) -> Iterator[Row]:
-    selection, height = source.selection, source.selection.last
-    reader = source.past.reader(selection.key, selection.reader) if selection.key else None
+    reader, height = source.reader, source.selection.last
     for page in pages(_holdings_under_orders(source)):
-        owners, place = Owners(source, (account for _, account, _ in page)), source.past.block_context(height)
+        owners, place = source.owners((account for _, account, _ in page)), source.past.block_context(height)
         for asset, account, free in page:
             if not source.shows(height, asset, account) or (reader and reader.hides_customer(account, asset)):
                 continue

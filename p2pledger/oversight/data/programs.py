@@ -14,7 +14,7 @@ from p2pledger.market.features.programs.alarms import wake_up_of
 from p2pledger.market.features.programs.rows import deployment_of
 from p2pledger.market.history.program_streams import PROGRAM_STREAMS
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.programs import ProgramRun
 
@@ -29,7 +29,7 @@ def programs(source: Source) -> Iterator[Row]:
     height = source.selection.last
     found = ((key[1:33], row) for key, row in source.books.rows(ProgramRow))
     for page in pages(each for each in found if _shows(source, height, each[0])):
-        owners, books = Owners(source, map(itemgetter(0), page)), Books(source.state)
+        owners, books = source.owners(map(itemgetter(0), page)), Books(source.state)
         for program, row in page:
             stated, wake_up = deployment_of(books, program), wake_up_of(books, program)
             yield (
@@ -53,7 +53,7 @@ def program_runs(source: Source) -> Iterator[Row]:
     for page in pages(
         (each for each in _runs(source) if _shows(source, each[1], each[2].program, each[2].caller)), 256
     ):
-        owners = Owners(source, (run.caller for _, _, run in page))
+        owners = source.owners((run.caller for _, _, run in page))
         for start, height, run in page:
             yield (
                 *start, run.program.hex(), run.kind, run.caller.hex() or None, owners.name(run.caller, height),

@@ -6,15 +6,18 @@ Each row, including its names, reflects the state at its own height. So a writte
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from copy import copy
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions.parties import Owner, accounts_of, sub_accounts_of
 from p2pledger.market.index.past import Past
+from p2pledger.market.index.reader import IndexReader, PastState
+from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import decode_trusted
 from p2pledger.primitives.errors import InvalidInput
@@ -23,7 +26,11 @@ from p2pledger.primitives.responses.storage import Pruned
 
 _PAGE: Final = 2_000
 _REMEMBERED: Final = 4_096
+_MAX_ACCOUNTS: Final = 131_072
+"""The number of accounts whose owners and names are kept, at about 400 bytes each."""
 _T = TypeVar("_T")
+_Versions: TypeAlias = Sequence[tuple[int, _T | None]]
+"""A value from each height on, the newest first."""
 
 
 def pages(items: Iterable[_T], size: int = _PAGE) -> Iterator[list[_T]]:
@@ -62,6 +69,8 @@ class Source:
         self.state = past.index.at(selection.last)
         self.books = Books(self.state)
         scope = past.reader(selection.key, selection.reader) if selection.key else None
+        self.reader = scope
+        """The reading member; None for the node's operator. Only tables with ``names_customers`` may use it."""
         self.scope = None if scope is None or scope.reads_all else scope
         """The reader's rights; None if they are unlimited."""
         self.is_whole = not (selection.asset or selection.party or self.scope)
@@ -70,9 +79,35 @@ class Source:
         at_brokers = sub_accounts_of(self.books, selection.party) if selection.party else ()
         self._sub_accounts = {each for each in at_brokers if scope is None or scope.looks_through(each)}
         self.accounts |= self._sub_accounts
-        self._owners = Owners(self, self.accounts)
+        self._owners = Owners(past.index, self.scope)
+        self._owners.fetch(self.accounts)
         self.time_at = lru_cache(_REMEMBERED)(past.index.time_at)
         self.asset = lru_cache(_REMEMBERED)(self._asset)
+
+    def between(self, first: int, last: int) -> Source:
+        """Return the source of a part of the selected blocks, with the same rights and the party's same accounts."""
+        part = copy(self)
+        part.selection, part.state = replace(self.selection, first=first, last=last), self.index.at(last)
+        part.books = Books(part.state)
+        return part
+
+    def owners(self, accounts: Iterable[bytes] = ()) -> Owners:
+        """Return the owners of all accounts, having fetched those of these accounts in bulk."""
+        self._owners.fetch(accounts)
+        return self._owners
+
+    @property
+    def rights_height(self) -> int:
+        """The height whose state decides the reading member's rights: the newest one when they were read."""
+        assert self.reader is not None
+        state = self.reader.books.state
+        assert isinstance(state, PastState)
+        return state.height
+
+    @property
+    def party_accounts(self) -> tuple[list[bytes], list[bytes]]:
+        """All accounts of the selected party, and its sub-accounts. They decide which earlier rows are selected."""
+        return sorted(self.accounts), sorted(self._sub_accounts)
 
     @property
     def heights(self) -> range:
@@ -102,11 +137,10 @@ class Source:
 
     def is_of_party(self, height: int, account: bytes) -> bool:
         """Return whether the account belonged to the selected party at a height. True if no party is selected."""
-        return account in self._sub_accounts or self.selection.party in (
-            b"",
-            account,
-            self._owners.party(account, height),
-        )
+        party = self.selection.party
+        if party in (b"", account) or account in self._sub_accounts:
+            return True
+        return account in self.accounts and self._owners.party(account, height) == party
 
     def shows(self, height: int, asset: bytes, *accounts: bytes) -> bool:
         """Return whether the filters keep a row about this asset and these accounts, and the reader may see it."""
@@ -117,35 +151,58 @@ class Source:
 
 
 class Owners:
-    """Looks up the owners of many accounts, and their names, in bulk.
+    """Knows the owners of accounts, and their names, at every height.
 
-    Single lookups would take most of an export's time.
+    Single lookups would take most of an export's time, so callers ``fetch`` the accounts of a page of rows first.
     """
 
-    def __init__(self, source: Source, accounts: Iterable[bytes]) -> None:
-        self._scope, wanted = source.scope, set(accounts)
-        self._owners = {
-            account: [(height, Owner.decode(data).owner if data else None) for height, data in versions]
-            for account, versions in source.index.versions(Table.OWNERS, wanted).items()
+    def __init__(self, index: IndexReader, scope: Reader | None) -> None:
+        self._index, self._scope = index, scope
+        self._accounts: dict[bytes, tuple[_Versions[bytes], _Versions[str]]] = {}
+        """By account, the versions of its owner and of its name as a party."""
+
+    def fetch(self, accounts: Iterable[bytes]) -> None:
+        if len(self._accounts) > _MAX_ACCOUNTS:
+            self._accounts = {}
+        wanted = set(accounts).difference(self._accounts)
+        owners = {
+            account: tuple([(height, Owner.decode(data).owner if data else None) for height, data in versions[::-1]])
+            for account, versions in (self._index.versions(Table.OWNERS, wanted) if wanted else {}).items()
         }
-        wanted.update(owner for versions in self._owners.values() for _, owner in versions if owner)
-        self._parties = source.index.versions(Table.PARTIES, wanted)
+        names = {
+            party: tuple([(height, _name_in(data) if data else None) for height, data in versions[::-1]])
+            for party, versions in (self._index.versions(Table.PARTIES, wanted) if wanted else {}).items()
+        }
+        self._accounts |= {account: (owners.get(account, ()), names.get(account, ())) for account in wanted}
+        if parties := {owner for versions in owners.values() for _, owner in versions if owner} - wanted:
+            self.fetch(parties)
 
     def party(self, account: bytes, height: int) -> bytes:
         """Return the party that owned an account after the block at ``height``, or the account itself if none did."""
-        return _at(self._owners.get(account, ()), height) or account
+        for since, owner in (self._accounts.get(account) or self._fetch_one(account))[0]:
+            if since <= height:
+                return owner or account
+        return account
 
     def name(self, account: bytes, height: int, asset: bytes | None = None) -> str | None:
         """Return the name of an account's party; None if it has none, or the reader may not know it."""
-        party = self.party(account, height) if account in self._owners else account
-        if self._scope and party != account and not self._scope.may_read(account, asset):
-            return None
-        data = _at(self._parties.get(party, ()), height)
-        return None if data is None else decode_trusted(data, what="a party")[1]  # Its first field; no object is made.
+        owners, names = self._accounts.get(account) or self._fetch_one(account)
+        if owners and (party := self.party(account, height)) != account:
+            if self._scope and not self._scope.may_read(account, asset):
+                return None
+            _, names = self._accounts.get(party) or self._fetch_one(party)
+        for since, name in names:
+            if since <= height:
+                return name
+        return None
+
+    def _fetch_one(self, account: bytes) -> tuple[_Versions[bytes], _Versions[str]]:
+        while account not in self._accounts:  # Fetching its owner may have emptied a full table.
+            self.fetch([account])
+        return self._accounts[account]
 
 
-def _at(versions: Sequence[tuple[int, bytes | None]], height: int) -> bytes | None:
-    for since, value in reversed(versions):
-        if since <= height:
-            return value
-    return None
+def _name_in(party: bytes) -> str:
+    """Return the name in a party's row. It is the first field, so no object is made."""
+    name: str = decode_trusted(party, what="a party")[1]
+    return name

@@ -7,11 +7,12 @@ queries keep DuckDB from enforcing its own limits, but a process can always be k
 from __future__ import annotations
 
 import json
+import os
 import pickle
 import select
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,12 +34,17 @@ MAX_DISK_BYTES: Final = 4 * 2**30
 """The disk limit for a query's result. DuckDB may use as much again for sorting."""
 _POLL_INTERVAL_S: Final = 0.02
 _START_S: Final = 120.0
+_QUIET_S: Final = 5.0
+_READ_BYTES: Final = 65_536
 _LESS: Final = "Read less with --from, --to, --asset or --party"
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The limits of one query, including the reading of its tables."""
+    """The limits of one query.
+
+    ``seconds`` does not count its first reading of each table, which the ledger bounds and the cache keeps.
+    """
 
     seconds: float = 30.0
     memory_mib: int = 1_024
@@ -65,14 +71,15 @@ def too_much_memory(limits: Limits) -> InvalidInput:
 
 
 class Session:
-    """Runs queries in sequence. Queries on the same selection read each table only once.
+    """Runs queries in sequence.
 
-    The worker starts immediately, and loads while the caller determines the selection.
+    The worker starts immediately, and loads while the caller determines the selection. ``notify`` gets a sentence for
+    the user if reading the tables takes long.
     """
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: Limits, notify: Callable[[str], None] = lambda sentence: None) -> None:
         require_packages("SQL", "duckdb", "pyarrow")
-        self._limits = limits
+        self._limits, self._notify, self._reading_s = limits, notify, 0.0
         self._scratch = TemporaryDirectory(prefix="p2pledger-sql-")
         self._worker: subprocess.Popen[bytes] | None = _start_worker()
         self._about: tuple[Path, Selection] | None = None
@@ -101,32 +108,56 @@ class Session:
         return Result(columns, answer["count"], scratch / RESULT_FILE)
 
     def _query(self, question: object, seconds: float) -> Any:
-        worker, until_s = self._worker, time.monotonic() + seconds
+        worker = self._worker
         assert worker is not None
         assert worker.stdin is not None
-        assert worker.stdout is not None
         try:
             with suppress(BrokenPipeError):  # That it has ended is told below.
                 worker.stdin.write(pickle.dumps(question))
                 worker.stdin.flush()
-            while not select.select([worker.stdout], [], [], _POLL_INTERVAL_S)[0]:
-                if _resident_mib(worker.pid) > self._limits.memory_mib:
-                    raise too_much_memory(self._limits)
-                if time.monotonic() > until_s:
-                    hint = f"{_LESS}, or allow more with --seconds"
-                    raise InvalidInput(f"the query ran longer than {seconds:g} s", hint=hint, code="sql_too_long")
-            line = worker.stdout.readline()
-            if not line.endswith(b"\n"):
-                raise P2PLedgerError(
-                    "the SQL engine's process ended unexpectedly", why=f"exit code {worker.wait()}", code="sql_failed"
-                )
-            answer = json.loads(line)
+            answer = self._wait(worker, seconds)
             if "failure" in answer:
                 raise P2PLedgerError(**answer["failure"])
             return answer
         except BaseException:
             self._stop()
             raise
+
+    def _wait(self, worker: subprocess.Popen[bytes], seconds: float) -> Any:
+        """Enforce the limits until the worker answers. Its other messages stop and start the query's clock."""
+        assert worker.stdout is not None
+        received, is_counted, used_s = b"", True, 0.0
+        before_s = measured_s = time.monotonic()
+        while True:
+            is_ready = select.select([worker.stdout], [], [], _POLL_INTERVAL_S)[0]
+            now_s = time.monotonic()
+            if is_counted:
+                used_s += now_s - before_s
+            else:
+                self._count_reading(now_s - before_s)
+            before_s = now_s
+            if used_s > seconds:
+                hint = f"{_LESS}, or allow more with --seconds"
+                raise InvalidInput(f"the query ran longer than {seconds:g} s", hint=hint, code="sql_too_long")
+            if now_s - measured_s >= _POLL_INTERVAL_S:
+                measured_s = now_s
+                if _resident_mib(worker.pid) > self._limits.memory_mib:
+                    raise too_much_memory(self._limits)
+            if not is_ready:
+                continue
+            if not (data := os.read(worker.stdout.fileno(), _READ_BYTES)):
+                what = "the SQL engine's process ended unexpectedly"
+                raise P2PLedgerError(what, why=f"exit code {worker.wait()}", code="sql_failed")
+            *lines, received = (received + data).split(b"\n")
+            for message in map(json.loads, lines):
+                if "is_counted" not in message:
+                    return message
+                is_counted = message["is_counted"]
+
+    def _count_reading(self, seconds: float) -> None:
+        if self._reading_s <= _QUIET_S < self._reading_s + seconds:
+            self._notify("reading the tables from the index; later queries reuse the rows")
+        self._reading_s += seconds
 
     def _stop(self) -> None:
         if self._worker is not None:

@@ -1,10 +1,12 @@
 """The process that runs queries for ``sql.py``: questions come pickled on its input, answers go out as lines of JSON.
 
-DuckDB never sees the file of the index. It gets streams of rows, and may open no file, address or extension.
+DuckDB never sees the files of the index or the cache. It gets batches of rows, and may open no file, address or
+extension.
 """
 
 from __future__ import annotations
 
+import gc
 import json
 import math
 import os
@@ -15,7 +17,7 @@ import shutil
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import date, datetime
 from decimal import Decimal
 from itertools import count
@@ -24,11 +26,13 @@ from typing import Any, Final
 
 import duckdb
 import pyarrow
+import pyarrow.dataset
 
 from p2pledger.market.index.past import Past
-from p2pledger.oversight.data.arrow import batch_of, schema_of, values_of
+from p2pledger.oversight.data.arrow import schema_of, values_of
+from p2pledger.oversight.data.cache import Cache
 from p2pledger.oversight.data.columns import Kind
-from p2pledger.oversight.data.source import Source, pages
+from p2pledger.oversight.data.source import Source
 from p2pledger.oversight.data.sql import MAX_DISK_BYTES, RESULT_FILE, Limits, too_much_memory
 from p2pledger.oversight.data.tables import TABLES, DataTable
 from p2pledger.primitives.decimals import EXACT
@@ -36,6 +40,8 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.amounts import amount_of
 
 _PAGE: Final = 2_048
+_OBJECTS_PER_COLLECTION: Final = 150_000
+"""Rows have no cycles, so frequent garbage collection would only cost time."""
 _WRITES: Final = re.compile(r"\(\s*(insert\s+into|update\s+\S+\s+set|delete\s+from|merge\s+into)\b", re.IGNORECASE)
 """Matches a nested statement that writes, such as INSERT.
 
@@ -45,52 +51,60 @@ _MISREAD: Final = re.compile(r"\b(UHUGEINT|BIGNUM|BIT)\b(?=[\[,)]|$)")
 _READ_ONLY: Final = "Give one SELECT. 'p2pledger report sql' without a query lists the tables"
 
 
-class _Stream:
-    """A table as DuckDB scans it. Rows are made only as far as a query reads, and kept on disk for the next scan."""
+class _Table(pyarrow.dataset.Dataset):  # type: ignore[misc]
+    """A table as DuckDB scans it. DuckDB tells a dataset which columns and rows it needs, but not a plain stream."""
 
-    _making: Final = threading.Lock()
+    _reading: Final = threading.Lock()
 
-    def __init__(self, table: DataTable, source: Source, path: Path) -> None:
-        self._columns, self._schema = table.columns, schema_of(table.columns)
-        self._pages = pages(table.rows(source), min(table.page, _PAGE))
-        self._file = path.open("w+b")
-        path.unlink()
-        self._kept: list[tuple[int, int, int]] = []
-        """The offset, stored size and uncompressed size of each batch."""
+    def __init__(self, table: DataTable, source: Source, cache: Cache, send: Callable[[object], None]) -> None:
+        self._table, self._source, self._cache, self._send = table, source, cache, send
+        self._schema = schema_of(table.columns)
+        self.is_scanned = False
+        """Whether the current query has begun to read the table. Only later scans count towards its time."""
         self.failure: Exception | None = None
-        """The exception that ended the stream, kept here because DuckDB passes on only its text."""
+        """The exception that ended a scan, kept here because DuckDB passes on only its text."""
 
-    def __arrow_c_schema__(self) -> object:
-        return self._schema.__arrow_c_schema__()
+    @property
+    def schema(self) -> pyarrow.Schema:
+        return self._schema
 
-    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        return pyarrow.RecordBatchReader.from_batches(self._schema, self._batches()).__arrow_c_stream__()
+    def scanner(self, columns: list[str] | None = None, filter: pyarrow.dataset.Expression | None = None) -> _Scanner:
+        names = columns or self._schema.names
+        schema = pyarrow.schema([self._schema.field(name) for name in names])
+        return _Scanner(pyarrow.RecordBatchReader.from_batches(schema, self._batches(names, filter)))
 
-    def _batches(self) -> Iterator[pyarrow.RecordBatch]:
-        for number in count():
-            with self._making:
-                if number == len(self._kept) and not self._make_next():
-                    return
-            start, length, size = self._kept[number]
-            data = pyarrow.decompress(os.pread(self._file.fileno(), length, start), size, "lz4")
-            yield pyarrow.ipc.read_record_batch(data, self._schema)
+    def _batches(self, names: list[str], condition: pyarrow.dataset.Expression | None) -> Iterator[pyarrow.RecordBatch]:
+        compared = set(re.findall(r"\w+", str(condition)))  # An expression has no list of its columns.
+        needed = [name for name in self._schema.names if name in names or name in compared]
+        batches = self._cache.batches(self._table, self._source, needed)
+        is_counted, self.is_scanned = self.is_scanned, True
+        while (batch := self._next(batches, is_counted=is_counted)) is not None:
+            yield (batch if condition is None else batch.filter(condition)).select(names)
 
-    def _make_next(self) -> bool:
-        try:
-            page = next(self._pages, None)
-            if page is not None:
-                data, start = batch_of(self._columns, page).serialize(), self._file.tell()
-                length = self._file.write(pyarrow.compress(data, "lz4"))
-                self._file.flush()
-                self._kept.append((start, length, data.size))
-        except Exception as error:
-            self.failure = error
-            raise
-        return page is not None
+    def _next(self, batches: Iterator[pyarrow.RecordBatch], *, is_counted: bool) -> pyarrow.RecordBatch | None:
+        with self._reading:
+            self._send({"is_counted": is_counted})
+            try:
+                return next(batches, None)
+            except Exception as error:
+                self.failure = error
+                raise
+            finally:
+                self._send({"is_counted": True})
+
+
+class _Scanner(pyarrow.dataset.Scanner):  # type: ignore[misc]
+    """Hands batches to DuckDB as it takes them. Arrow's own scanner would read a whole table despite a LIMIT."""
+
+    def __init__(self, reader: pyarrow.RecordBatchReader) -> None:
+        self._reader = reader
+
+    def to_reader(self) -> pyarrow.RecordBatchReader:
+        return self._reader
 
 
 class _Engine:
-    def __init__(self, source: Source, limits: Limits, scratch: Path) -> None:
+    def __init__(self, source: Source, limits: Limits, scratch: Path, send: Callable[[object], None]) -> None:
         self._limits, self._result = limits, scratch / RESULT_FILE
         self._database = duckdb.connect(
             config={
@@ -102,9 +116,10 @@ class _Engine:
                 "max_temp_directory_size": f"{MAX_DISK_BYTES}B",
             }
         )
-        self.streams = {name: _Stream(table, source, scratch / name) for name, table in TABLES.items()}
-        for name, stream in self.streams.items():
-            self._database.register(name, stream)
+        cache = Cache(source.index, scratch / "pieces")
+        self.tables = {name: _Table(table, source, cache, send) for name, table in TABLES.items()}
+        for name, table in self.tables.items():
+            self._database.register(name, table)
         for setting in (
             "timezone = 'UTC'",
             "enable_progress_bar = false",
@@ -116,6 +131,8 @@ class _Engine:
 
     def run(self, sql: str) -> dict[str, Any]:
         """Run a query and write its result. Return the columns and the number of rows."""
+        for table in self.tables.values():
+            table.is_scanned = False
         try:
             self._require_reading(sql)
             return self._write(_without_misread_types(self._database.sql(sql)).to_arrow_reader(_PAGE))
@@ -255,6 +272,12 @@ def main() -> None:
     """Run the worker: read queries from standard input and write their answers, until the input ends."""
     answers = os.fdopen(os.dup(1), "w", buffering=1)
     os.dup2(2, 1)  # Whatever DuckDB prints is no answer.
+    gc.freeze()
+    gc.set_threshold(_OBJECTS_PER_COLLECTION)
+
+    def send(message: object) -> None:
+        answers.write(f"{json.dumps(message)}\n")
+
     try:
         directory, selection, limits, scratch = pickle.load(sys.stdin.buffer)
     except EOFError:
@@ -262,21 +285,21 @@ def main() -> None:
     watcher = threading.Thread(target=_end_with_parent, args=(scratch,))
     watcher.start()
     try:
-        engine = _Engine(Source(Past.beside(directory), selection), limits, scratch)
+        engine = _Engine(Source(Past.beside(directory), selection), limits, scratch, send)
         answer: dict[str, Any] = {}
         while True:
-            print(json.dumps(answer), file=answers)
+            send(answer)
             try:
                 answer = engine.run(pickle.load(sys.stdin.buffer))
             except InvalidInput as refusal:
                 answer = {"refusal": _fields(refusal)}
-            for stream in engine.streams.values():
-                if stream.failure is not None:
-                    raise stream.failure
+            for table in engine.tables.values():
+                if table.failure is not None:
+                    raise table.failure
     except (EOFError, BrokenPipeError):
         pass
     except Exception as error:
-        print(json.dumps({"failure": _fields(error)}), file=answers)
+        send({"failure": _fields(error)})
     watcher.join()
 
 

@@ -9,7 +9,7 @@ from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.links.rules import Link
 from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.source import Owners, Source, pages
+from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import decimal_text
 
@@ -41,6 +41,6 @@ def accounts(source: Source) -> Iterator[Row]:
         if (scope is None or scope.may_read(key, None)) and source.is_of_party(height, key)
     )
     for page in pages(shown):
-        owners = Owners(source, (key for key, _ in page))
+        owners = source.owners((key for key, _ in page))
         for key, row in page:
             yield height, key.hex(), owners.name(key, height), row.tier.name.lower(), row.kind.name.lower()

@@ -31,7 +31,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.serving.contents import concerns, named_together
-from p2pledger.oversight.data.business import BUCKETS, LAST_DAY, finished_trades, postings, trades
+from p2pledger.oversight.data.business import BUCKETS, LAST_DAY, finished_trades, open_trades, postings
 from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row
 from p2pledger.oversight.data.cross_ledger import cross_ledger_legs
 from p2pledger.oversight.data.customers import customer_shares, sub_accounts
@@ -79,6 +79,11 @@ class DataTable:
     """
     read_earlier: Callable[[Source], Iterator[Row]] | None = None
     """A function that yields the rows as earlier releases exported them, if those releases left some rows out."""
+    history: DataTable | None = None
+    """A history table whose rows come before the table's own."""
+    names_customers: bool = False
+    """Whether its rows also depend on the rights of a reader that may read everything else."""
+    is_cached: bool = True
 
     @property
     def spans_blocks(self) -> bool:
@@ -89,6 +94,10 @@ class DataTable:
         return tuple(COLUMNS[name] for name in ("height", "time", *self.own.split(), "network_id", "schema_version"))
 
     def rows(self, source: Source) -> Iterator[Row]:
+        own = self.own_rows(source)
+        return own if self.history is None else chain(self.history.rows(source), own)
+
+    def own_rows(self, source: Source) -> Iterator[Row]:
         network, time_at = source.past.genesis.network_id.hex(), source.time_at
         return ((row[0], time_at(row[0]), *row[1:], network, SCHEMA_VERSION) for row in self.read(source))
 
@@ -151,7 +160,7 @@ def _transactions(source: Source) -> Iterator[Row]:
             for index, data in enumerate(encoded)
             if source.scope is None or concerns(source.scope, data)
         ]
-        owners, outcomes = Owners(source, (signed.transaction.fee_payer for _, signed in found)), _outcomes(codes)
+        owners, outcomes = source.owners((signed.transaction.fee_payer for _, signed in found)), _outcomes(codes)
         for index, signed in found:
             payer, operations = signed.transaction.fee_payer, signed.transaction.operations
             if not source.is_whole:
@@ -177,7 +186,7 @@ def _movements(source: Source) -> Iterator[Row]:
         found = merged((account, own) for _, account, own in of_block if source.is_of_party(height, account))
         found = [moved for moved in found if source.shows(height, moved.asset, moved.source, moved.target)]
         ids = source.index.receipts(height)[0]
-        owners = Owners(source, (side for moved in found for side in (moved.source, moved.target)))
+        owners = source.owners(side for moved in found for side in (moved.source, moved.target))
         for moved in found:
             (asset, decimals), index = source.asset(moved.asset), moved.number - 1
             yield (
@@ -199,7 +208,7 @@ def _holdings(source: Source) -> Iterator[Row]:
     selection = source.selection
     changes = source.index.rows_between(Table.HOLDINGS, selection.first, selection.last, selection.asset)
     for page in pages(change for change in changes if source.shows(change[0], change[1][:16], change[1][16:])):
-        owners = Owners(source, (key[16:] for _, key, _ in page))
+        owners = source.owners((key[16:] for _, key, _ in page))
         for height, key, data in page:
             change = _total(data) - _total(source.index.row(Table.HOLDINGS, key, height - 1))
             yield *_held(source, owners, height, key, data), decimal_text(change, source.asset(key[:16])[1])
@@ -210,7 +219,7 @@ def _register(source: Source) -> Iterator[Row]:
     for page in source.index.pages(Table.HOLDINGS, height, source.selection.asset):
         if source.scope or source.selection.party:
             page = [(key, data) for key, data in page if source.shows(height, key[:16], key[16:])]
-        owners = Owners(source, [key[16:] for key, _ in page])
+        owners = source.owners([key[16:] for key, _ in page])
         yield from [_held(source, owners, height, key, data) for key, data in page]
 
 
@@ -240,7 +249,7 @@ def _encumbrances(source: Source) -> Iterator[Row]:
     locks = ((key, Bucket.LOCKED, row.amount) for key, row in source.books.rows(Lock, prefix))
     others = ((key, row.bucket, row.amount) for key, row in source.books.rows(Encumbrance, prefix))
     for page in pages(each for each in chain(locks, others) if source.shows(height, each[0][:16], each[0][16:48])):
-        owners = Owners(source, (key[16:48] for key, _, _ in page))
+        owners = source.owners((key[16:48] for key, _, _ in page))
         for key, bucket, amount in page:
             asset, decimals = source.asset(key[:16])
             spot = _side(owners, height, key[:16], key[16:48], bucket, key[48:])
@@ -272,7 +281,7 @@ def _places_of_trade(source: Source) -> Iterator[Row]:
         if data and ((row := InstructionRow.decode(data)).venue or row.otc) and _shows_instruction(source, height, key):
             before = Books(source.index.at(height - 1)).row(InstructionRow, key)
             if before is None or (before.venue, before.otc) != (row.venue, row.otc):
-                venue = Owners(source, [row.venue]).name(row.venue, height) if row.venue else None
+                venue = source.owners([row.venue]).name(row.venue, height) if row.venue else None
                 yield height, key.hex(), row.by.hex(), venue, row.otc and not row.venue
 
 
@@ -307,7 +316,7 @@ def _with_retired(source: Source, table: Table) -> Iterator[tuple[int, bytes, by
 
 def _instructed(source: Source, shown: Iterable[_Instructed]) -> Iterator[Row]:
     for page in pages(shown):
-        owners = Owners(source, (side for _, _, row in page for side in (row.by, row.counterparty)))
+        owners = source.owners((side for _, _, row in page for side in (row.by, row.counterparty)))
         for height, key, row in page:
             yield (
                 height, key.hex(), row.reference, row.by.hex(), owners.name(row.by, height),
@@ -400,7 +409,7 @@ def _charges(source: Source) -> Iterator[Row]:
 
 def _leg_rows(source: Source, legs: Iterable[_WrittenLeg]) -> Iterator[Row]:
     for page in pages(legs):
-        owners = Owners(source, (side for *_, leg in page for side in (leg.giver, leg.taker)))
+        owners = source.owners((side for *_, leg in page for side in (leg.giver, leg.taker)))
         for height, identifier, number, leg in page:
             asset, decimals = source.asset(leg.asset)
             yield (
@@ -415,7 +424,7 @@ def _leg_rows(source: Source, legs: Iterable[_WrittenLeg]) -> Iterator[Row]:
 def _assets(source: Source) -> Iterator[Row]:
     height = source.selection.last
     for page in pages(source.books.rows(Asset, source.selection.asset)):
-        owners, books = Owners(source, (row.issuer for _, row in page)), Books(source.state)
+        owners, books = source.owners((row.issuer for _, row in page)), Books(source.state)
         for key, row in page:
             yield (
                 height, source.asset(key)[0], row.kind.name.lower(), row.name, row.decimals,
@@ -444,7 +453,7 @@ def _orders(source: Source) -> Iterator[Row]:
             continue
         if subject and source.scope and not source.scope.may_read_any(filter(None, concerned), row.asset or None):
             continue
-        owners = Owners(source, concerned)
+        owners = source.owners(concerned)
         yield (
             height, key.hex(), row.power.name.lower(), row.status.name.lower(),
             owners.name(row.authority, height), owners.name(row.approver, height),
@@ -462,7 +471,7 @@ def _obligations(source: Source) -> Iterator[Row]:
         and (source.scope is None or source.scope.may_read_any((row.debtor, row.creditor)))
     )
     for page in pages(shown):
-        owners = Owners(source, (side for _, row in page for side in (row.debtor, row.creditor)))
+        owners = source.owners((side for _, row in page for side in (row.debtor, row.creditor)))
         for key, row in page:
             asset, decimals = source.asset(row.asset)
             amount = decimal_text(row.amount, decimals)
@@ -480,6 +489,9 @@ _INSTRUCTION: Final = """
 _TRADE: Final = """
     trade_id trade_index method venue seller_account seller buyer_account buyer asset agreed_quantity settled_quantity
     price currency agreed_amount settled_amount seller_reference buyer_reference trade_date settlement_date status"""
+_FINISHED_TRADES: Final = DataTable(
+    "finished_trades", "a trade, in the block in which all of it has settled or was cancelled", _TRADE, finished_trades
+)
 _ALL: Final = (
     DataTable("holdings", "a holding after a block that changed it", f"{_HOLDING} change", _holdings),
     DataTable(
@@ -487,6 +499,7 @@ _ALL: Final = (
         "a customer's share of an omnibus account after a block that changed it",
         "asset account party customer_account customer amount change",
         customer_shares,
+        names_customers=True,
     ),
     DataTable(
         "movements",
@@ -502,12 +515,7 @@ _ALL: Final = (
         business_cause own_reference cause_detail cause_id counterparty_account counterparty""",
         postings,
     ),
-    DataTable(
-        "finished_trades",
-        "a trade, in the block in which all of it has settled or was cancelled",
-        _TRADE,
-        finished_trades,
-    ),
+    _FINISHED_TRADES,
     DataTable(
         "executions",
         "an event of a trading order; a trade has two, so sum turnover in trades",
@@ -576,15 +584,21 @@ _ALL: Final = (
         _blocks,
     ),
     DataTable(
-        "ledger", "a signed record of the chain; all other tables follow from these", "record data", _ledger, page=32
+        "ledger",
+        "a signed record of the chain; all other tables follow from these",
+        "record data",
+        _ledger,
+        page=32,
+        is_cached=False,  # A block's certificate may arrive later.
     ),
     DataTable(
         "trades",
         "a trade that ended in the period or is open at its end",
         _TRADE,
-        trades,
+        open_trades,
         is_history=False,
         has_period=True,
+        history=_FINISHED_TRADES,
     ),
     DataTable("register", "an account's holding of an asset", _HOLDING, _register, is_history=False),
     DataTable(
@@ -600,6 +614,7 @@ _ALL: Final = (
         "asset account party free frozen available",
         frozen_units,
         is_history=False,
+        names_customers=True,
     ),
     DataTable(
         "latest_instructions", "an instruction's current row", _INSTRUCTION, _latest_instructions, is_history=False
@@ -619,6 +634,7 @@ _ALL: Final = (
         "account party customer_account customer omnibus_account",
         sub_accounts,
         is_history=False,
+        names_customers=True,
     ),
     DataTable(
         "markets",

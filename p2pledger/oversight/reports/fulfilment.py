@@ -31,8 +31,10 @@ class Fulfilment(NamedTuple):
     """How far a trade has settled, across all its partial settlements, allocations and novated sides."""
 
     trade: Found
-    settled: dict[LegRow, int | None]
-    """The units settled of each agreed leg; None if unknown, because a side retired before the index begins."""
+    legs: list[LegRow]
+    """The legs as agreed."""
+    settled: list[int | None]
+    """The units settled of each of them; None if unknown, because a side retired before the index begins."""
     pieces: list[Found]
     """The instructions into which the trade was finally split, or the trade itself if it was not split."""
     has_parts: bool
@@ -46,7 +48,7 @@ class Fulfilment(NamedTuple):
 
     @property
     def status(self) -> str:
-        is_settled = [bool(each.row.final.height) for each in self.pieces]
+        is_settled = [each.row.final.height for each in self.pieces]
         if all(is_settled):
             return "settled" if self.is_complete else "finished_unknown"
         if self.has_parts or any(is_settled):
@@ -101,6 +103,15 @@ def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibil
 
     A leg of a novated trade counts as settled as far as all its sides that the reader sees have settled.
     """
+    if trade.height != height:
+        trade = instructions.latest(trade.key, trade.height, height) or trade
+    if trade.row.rule == NOVATED or trade.books.read(Pieces.table, Pieces.key(trade.key)) is not None:
+        return _of_split_trade(instructions, trade, height, visibility)
+    legs, is_settled = legs_of(trade.books, trade.key), trade.row.final.height
+    return Fulfilment(trade, legs, [leg.amount if is_settled else 0 for leg in legs], [trade], False, True)
+
+
+def _of_split_trade(instructions: Instructions, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
     pieces: list[Found] = []
     has_parts, is_complete = False, True
 
@@ -145,14 +156,14 @@ def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibil
             return [_NOTHING] * len(legs)
         return [_Rest(leg.amount * is_untouched, leg.amount) for leg in legs]
 
-    trade = instructions.latest(trade.key, trade.height, height) or trade
     rests = list(zip(legs_of(trade.books, trade.key), unsettled(trade), strict=True))
     if trade.books.row(Pieces, Pieces.key(trade.key)) is not None:
         left = defaultdict[tuple[bytes, bytes, bytes], _Rest](lambda: _NOTHING)
         for leg, rest in rests:
             left[leg.giver, leg.taker, leg.asset] = left[leg.giver, leg.taker, leg.asset].plus(rest)
         rests = [(leg, left[leg.giver, leg.taker, leg.asset]) for leg in agreed_legs(trade.books, trade.key)]
-    return Fulfilment(trade, {leg: rest.settled_of(leg) for leg, rest in rests}, pieces, has_parts, is_complete)
+    settled = [rest.settled_of(leg) for leg, rest in rests]
+    return Fulfilment(trade, [leg for leg, _ in rests], settled, pieces, has_parts, is_complete)
 
 
 def _shown_sides(instructions: Instructions, whole: Found, height: int, visibility: Visibility) -> list[_Side]:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import struct
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from typing import Any, Final, NamedTuple
@@ -16,6 +17,7 @@ from p2pledger.market.features.restrictions.reports import PRIVATE_SALE
 from p2pledger.market.features.restrictions.rows import SaleRow
 from p2pledger.market.features.settlement.fees import hidden_legs
 from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
     LegRow,
     require_instruction,
 )
@@ -24,8 +26,8 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import require_asset
 from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.oversight.reports.successors import agreed_legs
-from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
-from p2pledger.primitives.decimals import exactly
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_scanned
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.board import AcceptQuote, SendQuote
 from p2pledger.primitives.market.business_causes import BusinessCause
@@ -33,7 +35,12 @@ from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.executions import BookLabel, ExecutionEntry
 
-_PRICE_DECIMALS: Final = 8
+_PRICE_STEP: Final = Decimal("1E-8")
+_SECURITY: Final = AssetKind.SECURITY
+_SUCCESS: Final = bytes(2)
+_TRADING: Final = {Transfer.code: 1, PlaceOffer.code: 2, SendQuote.code: 2, TakeOffer.code: 2, AcceptQuote.code: 2}
+_WEIGHTS: Final = b"".join(struct.pack(">II", _TRADING.get(code, 0), 0) for code in range(256))
+"""A table of costs with which the core finds the transactions that may trade: they weigh more than 1."""
 _MAX_CACHED: Final = 65_536
 _SALE_CAUSES: Final = BusinessCause.TRADE_SALE, BusinessCause.TRADE_PURCHASE
 """The business causes that mark a sale.
@@ -53,29 +60,39 @@ class Deal(NamedTuple):
 class Pairing:
     """Pairs the deliveries of securities in a trade with their payments, party by party, as of the state ``books``."""
 
-    def __init__(self, books: Books, scope: Reader) -> None:
-        self._books, self._scope = books, scope
+    def __init__(
+        self,
+        books: Books,
+        scope: Reader,
+        holder: Callable[[bytes], bytes] | None = None,
+        fetch: Callable[[Iterable[bytes]], None] = lambda accounts: None,
+    ) -> None:
+        """A caller that knows accounts' holders in bulk gives ``holder``. ``fetch`` tells it which will be needed."""
+        self._books, self._scope, self._fetch = books, scope, fetch
         self.asset = cache(partial(require_asset, books))
-        self._holder = lru_cache(_MAX_CACHED)(partial(holder_of, books))
+        self._holder = holder or lru_cache(_MAX_CACHED)(partial(holder_of, books))
 
-    def of_instruction(self, books: Books, key: bytes) -> Iterator[Deal]:
-        """Yield the deals of an instruction as agreed, without hidden fees. ``books`` is a state that has it."""
-        row, legs = require_instruction(books, key), agreed_legs(books, key)
-        hidden = hidden_legs(self._scope, self._books, replace(row, leg_count=len(legs)), legs)
-        return self._deals("instruction", [leg for at, leg in enumerate(legs) if at not in hidden])
+    def of_instruction(self, books: Books, key: bytes) -> list[Deal]:
+        """Return the deals of an instruction as agreed, without hidden fees. ``books`` is a state that has it."""
+        return self.of_legs(require_instruction(books, key), agreed_legs(books, key))
 
-    def of_transactions(self, past: Past, height: int) -> Iterator[tuple[bytes, list[Deal]]]:
-        """Yield the identifier and the deals of each transaction that trades by transfers or takes an offer."""
-        ids, codes, _ = past.index.receipts(height)
-        if not ids:
-            return
-        _, batches = block_at(past, height)
-        before, placed = Books(past.index.at(height - 1)), dict[bytes, PlaceOffer]()
-        for index, data in enumerate(batch.transaction(at) for batch in batches for at in range(batch.count)):
-            if any(codes[4 * index : 4 * index + 2]):
-                continue
-            signed = SignedTransaction.decode(data, limit_bytes=len(data), known_id=ids[32 * index : 32 * index + 32])
-            transfers, found = list[LegRow](), list[Deal]()
+    def of_legs(self, row: InstructionRow, legs: Sequence[LegRow]) -> list[Deal]:
+        """Like ``of_instruction``, for a caller that has the instruction's row and its agreed legs."""
+        if not self._scope.reads_all:
+            hidden = hidden_legs(self._scope, self._books, replace(row, leg_count=len(legs)), legs)
+            legs = [leg for at, leg in enumerate(legs) if at not in hidden]
+        return self._deals("instruction", legs)
+
+    def of_transactions(
+        self, past: Past, height: int, only: Collection[int] | None = None
+    ) -> Iterator[tuple[bytes, list[Deal]]]:
+        """Yield the identifier and the deals of each transaction that trades by transfers or takes an offer.
+
+        ``only`` limits them to these positions in the block. It must include the offers that are placed and taken.
+        """
+        before, placed, exchanges = Books(past.index.at(height - 1)), dict[bytes, PlaceOffer](), []
+        for signed in _trading_transactions(past, height, only):
+            transfers, offers = list[LegRow](), list[Sequence[LegRow]]()
             for each in signed.transaction.operations:
                 if isinstance(each, Transfer):
                     transfers.append(LegRow(each.source, each.target, each.asset, each.amount))
@@ -89,9 +106,13 @@ class Pairing:
                     lots = each.lots if isinstance(each, TakeOffer) else each.lots_of(offer)
                     given = LegRow(offer.by, each.by, offer.gives, offer.gives_amount * lots)
                     taken = LegRow(each.by, offer.by, offer.takes, offer.takes_amount * lots)
-                    found += self._deals("offer", (given, taken))
-            if found := [*found, *self._deals("transfer", transfers)]:
-                yield signed.id, found
+                    offers.append((given, taken))
+            exchanges.append((signed.id, offers, transfers))
+        self._fetch(_accounts(legs for _, offers, transfers in exchanges for legs in (*offers, transfers)))
+        for identifier, offers, transfers in exchanges:
+            found = [deal for legs in offers for deal in self._deals("offer", legs)]
+            if found := found + self._deals("transfer", transfers):
+                yield identifier, found
 
     def of_sales(self, past: Past, height: int) -> Iterator[tuple[bytes, list[Deal]]]:
         """Yield the identifier and the deals of each private sale or offering that has delivered in a block."""
@@ -111,12 +132,13 @@ class Pairing:
                 )
                 if way and account == deliverer:
                     legs[subject, way].append(LegRow(deliverer, receiver, asset, amount))
+        self._fetch(_accounts(legs.values()))
         for subject, way in sorted(legs):
-            if found := list(self._deals(way, legs[subject, way])):
+            if found := self._deals(way, legs[subject, way]):
                 yield subject, found
 
-    def _deals(self, way: str, legs: Sequence[LegRow]) -> Iterator[Deal]:
-        sides: defaultdict[tuple[bytes, bytes], Deal] = defaultdict(lambda: Deal(way, [], []))
+    def _deals(self, way: str, legs: Sequence[LegRow]) -> list[Deal]:
+        sides: dict[tuple[bytes, bytes], Deal] = {}
         for leg in legs:
             deliverer, receiver = self._holder(leg.giver), self._holder(leg.taker)
             if deliverer == receiver:  # A broker's customers trade with it, and with each other.
@@ -125,11 +147,27 @@ class Pairing:
                 )
             if deliverer == receiver:
                 continue
-            if self.asset(leg.asset).kind is AssetKind.SECURITY:
-                sides[deliverer, receiver].deliveries.append(leg)
-            else:
-                sides[receiver, deliverer].payments.append(leg)
-        return (deal for deal in sides.values() if deal.deliveries and deal.payments)
+            is_delivery = self.asset(leg.asset).kind is _SECURITY
+            parties = (deliverer, receiver) if is_delivery else (receiver, deliverer)
+            if (deal := sides.get(parties)) is None:
+                deal = sides[parties] = Deal(way, [], [])
+            (deal.deliveries if is_delivery else deal.payments).append(leg)
+        return [deal for deal in sides.values() if deal.deliveries and deal.payments]
+
+
+def _trading_transactions(past: Past, height: int, only: Collection[int] | None) -> Iterator[SignedTransaction]:
+    """Yield a block's successful transactions with several transfers, or with an operation on an offer."""
+    ids, codes, _ = past.index.receipts(height)
+    first = 0
+    for batch in block_at(past, height)[1] if ids and (only is None or only) else ():
+        for index, weight in enumerate(batch.work(_WEIGHTS), first):
+            if weight > 1 and codes[4 * index : 4 * index + 2] == _SUCCESS and (only is None or index in only):
+                yield decode_scanned(batch.transaction(index - first), ids[32 * index : 32 * index + 32])
+        first += batch.count
+
+
+def _accounts(exchanges: Iterable[Sequence[LegRow]]) -> list[bytes]:
+    return [side for legs in exchanges for leg in legs for side in (leg.giver, leg.taker)]
 
 
 def has_sales(past: Past, height: int) -> bool:
@@ -148,6 +186,8 @@ def legs_of_sale(sale: ExecutionEntry, book: BookLabel) -> tuple[LegRow, LegRow]
 
 def total_by_asset(legs: Sequence[LegRow]) -> list[LegRow]:
     """Return the first leg of each asset, with the amount of all its legs."""
+    if len(legs) == 1:
+        return [*legs]
     totals: dict[bytes, LegRow] = {}
     for leg in legs:
         earlier = totals.get(leg.asset)
@@ -155,9 +195,8 @@ def total_by_asset(legs: Sequence[LegRow]) -> list[LegRow]:
     return list(totals.values())
 
 
-@exactly
 def price_of(value: Decimal, quantity: Decimal) -> Decimal:
     """Return the price of one unit, rounded to 8 decimals."""
-    price = value / quantity
-    rounded = Decimal(f"{price:.{_PRICE_DECIMALS}f}")
+    price = EXACT.divide(value, quantity)
+    rounded = EXACT.quantize(price, _PRICE_STEP)
     return price if price == rounded else rounded

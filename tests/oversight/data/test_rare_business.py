@@ -188,6 +188,26 @@ def test_each_place_of_trade_is_exported_once(days):
     assert len(read(days, "places_of_trade")) == 2
 
 
+@pytest.mark.parametrize("form", ["csv", "jsonl"])
+def test_a_trade_names_the_venue_whose_late_report_was_linked_to_it(days, tmp_path, form):
+    halves = (made(0, "LATE", dvp(), *sides) for sides in (("alice", "bob"), ("bob", "alice")))
+    sale, purchase = (replace(x, own_reference="A") for x in halves)
+    days.block(at(TODAY, 9), ([sale], "alice"), ([purchase], "bob"))
+    days.block(at(TODAY, 9, 30), ([SettlePart(sale.id, ALICE, BOND, 4)], "alice bob"))
+    days.block(at(TODAY, 9, 40), ([made(0, "LATE", dvp())], "sse"))
+    finish(days)
+    assert [row["venue"] for row in read(days, "trades")] == ["sse"]
+    with closing(Past.beside(days.directory)) as past:
+        table, last = TABLES["trades"], days.world.height
+        [(part, _)] = export(Source(past, Selection(0, last)), table, tmp_path / "out", form)
+        text = part.path.read_bytes()
+        part.path.write_bytes(text.replace(b'"sse"', b"null" if form == "jsonl" else b""))  # As 0.7.0 wrote it.
+        assert check_part(past, last, table, part).endswith("earlier release's venue: in row 1, venue should be sse")
+        part.path.write_bytes(text.replace(b'"sse"', b'"szse"'))
+        with pytest.raises(PeerFault, match="venue should be sse"):
+            check_part(past, last, table, part)
+
+
 def test_the_queue_and_unpaid_penalties_are_exported_to_their_parties(days):
     rules = replace(fails.RULES, by=account("sse"), calendar="DAY")
     sale = made(0, "SHORT", [leg("dave", "bob", SHARE, 10_000), leg("bob", "dave", CASH, 70)])

@@ -82,6 +82,31 @@ def test_the_command_selects_as_export_does(p2pledger: Command, market: Path) ->
     assert done.data.splitlines() == ["\ufeffparty,short,party_1", '"broker-1",-10000000,"\'=10"']
 
 
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "amount = 0.1",
+        "amount IN (0.07, 18446744073709551615)",
+        "time > (SELECT min(time) + INTERVAL 500 MICROSECOND FROM blocks WHERE height > 5)",
+        "from_party IS NULL OR from_party = 'broker-1'",
+        f"to_party = '{FUND}' AND height > 3",
+        "height IN (SELECT height FROM blocks WHERE height % 7 = 0)",
+    ],
+)
+def test_a_condition_that_arrow_applies_keeps_the_rows_that_duckdb_would(ask: Ask, condition: str) -> None:
+    found = ask(f"SELECT asset FROM movements WHERE {condition} ORDER BY 1")
+    marked = ask(f"SELECT asset, {condition} FROM movements ORDER BY 1")
+    assert found == [[asset] for asset, is_kept in marked if is_kept]
+    assert 0 < len(found) < len(marked)
+
+
+@pytest.mark.slow
+def test_a_query_that_rereads_a_table_without_end_is_ended(market: Path) -> None:
+    endless = "with recursive n(i) as (select 1 union all select max(i + height) from n, ledger) select count(*) from n"
+    with closing(Session(Limits(seconds=1))) as session, pytest.raises(InvalidInput, match="longer than 1 s"):
+        session.query(node_of(market), Selection(0, 5), endless)
+
+
 def test_numbers_beyond_signed_128_bits_keep_their_value(ask: Ask) -> None:
     largest = str(2**128 - 1)
     sql = f"""SELECT '{largest}'::UHUGEINT AS "a""b", ['{largest}'::UHUGEINT] AS l, '{largest}0'::BIGNUM AS n, 1 AS i"""
