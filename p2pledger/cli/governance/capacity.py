@@ -13,6 +13,8 @@ def capacity(query: PublicQuery) -> None:
     \b
     Example: p2pledger network capacity
     """
+    from p2pledger.client.access.consortium import load_genesis
+
     answer, _ = query.read(lambda client, names: client.capacity())
     if query.as_json:
         emit_response("capacity", answer)
@@ -22,6 +24,8 @@ def capacity(query: PublicQuery) -> None:
     work = f"{usage.block_work:,} units of work" if usage.block_work else "work is not counted"
     print(f"a block    {usage.block_bytes:,} bytes; {work}; due budget {value['due_per_block']:,}")
     print(f"fee        {value['least_fee']:,} for each operation")
+    if load_genesis(query.directory).engine == "simplex":
+        print(f"interval   at least {value['block_interval_ms']:,} ms between blocks")
     if usage.is_elastic:
         print(
             f"elastic    {value['elastic_min_bytes']:,} to {value['elastic_max_bytes']:,} bytes; "
