@@ -89,7 +89,8 @@ class NodeStopped(P2PLedgerError):
 def require_type(name: str, value: object, kind: type, hint: str = "") -> None:
     """Raise InvalidInput ``usage`` unless an argument of a public call has this type."""
     if not isinstance(value, kind):
-        raise InvalidInput(f"{name} must be a {kind.__name__}, not {type(value).__name__}", hint=hint, code="usage")
+        wanted = "an integer" if kind is int else f"a {kind.__name__}"
+        raise InvalidInput(f"{name} must be {wanted}, not {type(value).__name__}", hint=hint, code="usage")
 
 
 def leaf_exceptions(error: BaseException) -> list[BaseException]:

@@ -37,7 +37,7 @@ class Reason(IntEnum):
 
     OK = 0, "All operations were executed."
     EXPIRED = 1, "The transaction's last valid time or height has passed."
-    TOO_FAR_AHEAD = 2, "The transaction is valid for longer than the replay window allows."
+    TOO_FAR_AHEAD = 2, "The transaction's last valid time or height is too far ahead."
     DUPLICATE = 3, "The same transaction was executed before."
     FEE_TOO_LOW = 4, "The fee exceeds the payer's maximum fee."
     UNAUTHORISED = 5, "The signatures do not satisfy the policy of an account that must sign."
