@@ -528,7 +528,10 @@ GUESSES: Final = {
 """The commands that are suggested for a likely guess, where the nearest spelling would mislead."""
 
 AFTER_REFUSAL: Final = {
-    "expired": "Send it again: a signed transaction is valid only for a window of heights",
+    "expired": (
+        "Repeat the command, which signs a new transaction. Replace a draft file with a new one, unless a posting "
+        "of it has settled ('p2pledger draft list --all')"
+    ),
     "duplicate": "It was executed before; 'p2pledger tx show' shows the outcome",
     "key_reused": "It may be paid already: 'p2pledger tx find' shows the first use. Only another one gets a new key",
     "fee_too_low": "Allow more with --max-fee",

@@ -157,9 +157,10 @@ def send(
                 await confirm_drafted(client, draft.transaction.operations)
                 await check_file(client, draft, allows_similar=separate)
                 await require_single_route(client, draft, "file")
-            [earlier] = (await client.lookup([(draft.transaction.valid_until, draft.id)])).lines
+            before = await client.lookup([(draft.transaction.valid_until, draft.id)])
             ending = await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
-            if earlier and not ending.code:
+            # The lookup does not find a transaction that has expired since it settled.
+            if not ending.code and (before.lines[0] or ending.height <= before.height):
                 first = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, is_repeat=True)
                 return replace(ending, first=first, seconds=0.0)
             return ending

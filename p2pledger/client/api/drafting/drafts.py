@@ -113,12 +113,12 @@ class Draft:
         if has_expired(body.valid_until, height, time_ms):
             now = f"time is {time_text(time_ms)}" if is_deadline(body.valid_until) else f"height is {height:,}"
             why = f"it was valid until {validity_text(body.valid_until)}, and the current {now}"
-            raise InvalidInput(
-                "the draft has expired",
-                why=why,
-                hint="Make a new draft. A draft that is posted on the ledger can stay valid for days",
-                code="expired",
+            hint = (
+                "A copy or a posting of it may have settled. Before you make a new draft, check with "
+                f"'p2pledger tx show {self.id.hex()} --valid-until {body.valid_until}' and "
+                "'p2pledger draft list --all'. A draft that is posted on the ledger can stay valid for days"
             )
+            raise InvalidInput("the draft has expired", why=why, hint=hint, code="expired")
         return self
 
     def sign(self, *keypairs: Keypair) -> Draft:
