@@ -181,9 +181,11 @@ class Ending:
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
         repeat = "the earlier transaction has settled now" if self.has_settled_now else "nothing new was done"
-        reported = f"{self.id.hex()}  " + (
-            f"(a repeat: {repeat})" if self.first else f"valid until {validity_text(self.valid_until)}"
-        )
+        reported = self.id.hex()
+        if self.first:
+            reported += f"  (a repeat: {repeat})"
+        elif self.valid_until:  # An index does not know it.
+            reported += f"  valid until {validity_text(self.valid_until)}"
         if self.code == 0:
             print(f"{good} at height {self.height}  {reported}")
             if made:
@@ -342,6 +344,8 @@ async def _submit(client: Client, transaction: Transaction, data: bytes, timeout
 @contextmanager
 def _naming_in_errors(transaction: Transaction) -> Iterator[None]:
     """Whoever does not know how a transaction ended must at least know what to look for."""
+    from p2pledger.primitives.chain.validity import validity_text
+
     try:
         yield
     except P2PLedgerError as error:
@@ -351,6 +355,8 @@ def _naming_in_errors(transaction: Transaction) -> Iterator[None]:
             error.hint = f"It may still become final. Repeat the command, which pays once. Check with: {check}"
             if transaction.once:
                 error.hint = "It may still become final. Repeat the command with the same --once"
+            validity = f"the transaction is valid until {validity_text(transaction.valid_until)}"
+            error.why = "; ".join(filter(None, (error.why, validity)))
         raise
 
 
