@@ -10,6 +10,7 @@ from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.settlement.fees import reveals_fees
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.market.board import RequestQuotes
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.schema.fields import Account, AssetName
@@ -21,6 +22,7 @@ def concerns(reader: Reader, data: bytes) -> bool:
 
     It may if it has signed the transaction, may read the fee payer, or needs the hash-lock secret in it. Otherwise it
     must be entitled to an account in one of the operations, and to all fees and channel entries in the transaction.
+    A dealer gets no request for quotes that names other dealers.
     """
     if reader.reads_all:
         return True
@@ -31,7 +33,7 @@ def concerns(reader: Reader, data: bytes) -> bool:
     locks = [_opened_hash_lock(reader, operation) for operation in signed.transaction.operations]
     if all(locks) or any(row and not row.preimage for row in locks):
         return True
-    if any(reveals_fees(reader, operation) for operation in signed.transaction.operations):
+    if any(reveals_fees(reader, each) or _reveals_dealers(reader, each) for each in signed.transaction.operations):
         return False
     entries = [each for each in signed.transaction.operations if isinstance(each, AppendEntry)]
     if not all(reader.may_read_any((each.by, each.owner)) for each in entries):  # A payment must not disclose them.
@@ -42,6 +44,12 @@ def concerns(reader: Reader, data: bytes) -> bool:
         for accounts, assets in named_together(operation.form, operation)
         for asset in assets or (None,)
     )
+
+
+def _reveals_dealers(reader: Reader, operation: Operation) -> bool:
+    if not isinstance(operation, RequestQuotes) or all(map(reader.may_read, operation.dealers)):
+        return False
+    return not any(reader.may_read(operation.by, asset) for asset in (operation.security, operation.money))
 
 
 def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:

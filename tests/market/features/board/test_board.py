@@ -12,6 +12,8 @@ from p2pledger.market.features.board import rules
 from p2pledger.market.features.board import views as board_views
 from p2pledger.market.overview import views
 from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.readers import Reader
+from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.board import (
@@ -278,6 +280,15 @@ def test_a_closed_network_shows_the_board_to_all_and_a_negotiation_to_its_partie
         for name in ("alice", "bob", "dave")
     }  # fmt: skip
     assert found == {"alice": [True, True, True], "bob": [True, True, False], "dave": [True, False, False]}
+
+
+def test_a_dealer_reads_no_transaction_that_names_its_rivals(world):
+    close(world)
+    for asked, readers in ([ALICE], {"carol", "csdc", "alice"}), ([ALICE, BOB], {"carol", "csdc"}):
+        operation = RequestQuotes(CAROL, salt(), Side.BUY, BOND, 100, CASH, LATER, tuple(sorted(asked)))
+        for operations in [operation], [operation, Transfer(CAROL, ALICE, CASH, 1)]:
+            data, names = world.signed(operations, "carol"), ("alice", "bob", "carol", "dave", "csdc")
+            assert {x for x in names if concerns(Reader(world.version, key(x).public_key, x), data)} == readers
 
 
 def test_views_come_in_pages(world, monkeypatch):
