@@ -254,3 +254,22 @@ def test_two_firms_that_give_a_deal_one_key_settle_it_once(tmp_path, sellers_rou
         assert code_of(ledger.request_approval, steps[:1], once="T-2", deadline="6d") == "usage"
         settle_request(ledger, ledger.request_approval(steps, once="T-2"), B)
         assert ledger.holdings(B)[BOND] == before + 10 * count
+
+
+@pytest.mark.parametrize("sellers_route", ["direct", "request"])
+def test_a_step_among_several_does_not_repeat_the_other_firms_deal(tmp_path, sellers_route):
+    trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
+    steps = [("trade", trade), ("trade", trade | {"quantity": 1})]
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        ledger = cluster.ledger()
+        before = ledger.holdings(B)[BOND]
+        with sync.connect(directory_of(cluster, tmp_path / B, B)) as own:
+            request = own.request_approval(steps, once="T-1")
+            assert code_of(own.request_approval, steps, once="T-2", deadline="6d") == "usage"
+            assert code_of(own.transfer, B, A, CASH, 1, once="T-1") == "name_reused"
+        if sellers_route == "direct":
+            ledger.trade(**trade, once="T-1").check()
+        else:
+            settle_request(ledger, ledger.request_approval(steps[:1], once="T-1"), B)
+        settle_request(ledger, request, A)
+        assert ledger.holdings(B)[BOND] == before + 6

@@ -140,9 +140,9 @@ class StampDraft(Operation):
     by: Annotated[Account, OPTIONAL, since(10)] = b""
     """The draft's author, if it has an idempotency key. It signs the draft."""
     idempotency_key: Annotated[bytes, Blob("idempotency_key", 0, 16), since(10)] = b""
-    """The digest of an idempotency key of ``by``, which the draft uses up."""
+    """The digest of an idempotency key, which the draft uses up."""
     joint_owners: Annotated[tuple[Account, ...], within(0, MAX_JOINT_OWNERS), since(10)] = ()
-    """Accounts that sign the draft. It also uses up the key of this group, whichever of them is its author."""
+    """The draft's signers. It uses up each one's key for the same operations, and with ``by`` the group's."""
     key_days: Annotated[int, within(0, MAX_IDEMPOTENCY_DAYS), since(10)] = 0
     """The days for which a draft with a chosen key can settle, if the network's keys last as long; 0 means 5."""
 
@@ -159,7 +159,7 @@ class StampDraft(Operation):
     @property
     def has_chosen_key(self) -> bool:
         """Whether its author gave the draft an idempotency key, which a direct call may have too."""
-        return bool(self.by) and not self.idempotency_key.startswith(REFERENCE_KEY_PREFIX)
+        return bool(self.idempotency_key) and not self.idempotency_key.startswith(REFERENCE_KEY_PREFIX)
 
 
 def without_stamp(operations: Iterable[Operation]) -> tuple[Operation, ...]:

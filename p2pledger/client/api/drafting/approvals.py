@@ -293,7 +293,7 @@ class ApprovalQueue:
         for operations in transactions:
             first = operations[0]
             drafted = (await drafts.get(first.draft)).operations if isinstance(first, SignDraft) else operations
-            if any(isinstance(each, StampDraft) and each.idempotency_key == key for each in drafted):
+            if any(isinstance(each, StampDraft) and each.by and each.idempotency_key == key for each in drafted):
                 return b""
         return key
 

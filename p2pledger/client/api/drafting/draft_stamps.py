@@ -114,8 +114,9 @@ async def with_request_key(
     """Return the steps of an approval request, with its idempotency key in a stamp on each that others sign too.
 
     A request holds its key only for its own account, so another signer could make the same deal under the same key.
-    A key serves one draft. Each of several steps therefore gets a key that is derived from the request's, its own
-    operations, and the number of equal steps before it. Raises InvalidInput if the request would outlast its key.
+    Several steps cannot each use up the whole key, so their stamps have no author, and use it up only for their own
+    operations. A step that equals an earlier one gets a derived key. Raises InvalidInput if the request would outlast
+    its key.
     """
     now_ms, seen = (await read_node_clock(client)).time_ms, Counter[bytes]()
     stamped = list(steps)
@@ -123,12 +124,14 @@ async def with_request_key(
         if len(accounts) == 1 or not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
             continue
         stamp = stamp_with_key(client.genesis, once, now_ms, author, accounts)
-        if len(steps) > 1:
-            seen[digest := digest_of(operations)] += 1
-            stamp = replace(stamp, idempotency_key=_derived_key(f"{once} {digest.hex()} {seen[digest]}"))
-        elif expires_ms >= stamp.key_ends_ms:
+        if expires_ms >= stamp.key_ends_ms:
             why = "the other signers' keys expire then, so the deal could settle twice"
             raise InvalidInput(f"the deadline must be before {time_text(stamp.key_ends_ms)}", why=why, code="usage")
+        seen[digest := digest_of(operations)] += 1
+        if seen[digest] > 1:
+            stamp = replace(stamp, idempotency_key=_derived_key(f"{once} {digest.hex()} {seen[digest]}"))
+        elif len(steps) > 1:
+            stamp = replace(stamp, by=b"")
         stamped[at] = *operations, stamp
     return stamped
 

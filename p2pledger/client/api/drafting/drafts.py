@@ -288,7 +288,8 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
                 owner = escape_invisible(names.display_name(operation.by))
                 rows.append(("once", f"uses up the idempotency key {operation.idempotency_key.hex()} of {owner}"))
             if owners := [escape_invisible(names.display_name(each)) for each in operation.joint_owners]:
-                rows.append(("once", f"and for all drafts of {' and '.join(owners)}"))
+                alone = f"uses up the idempotency key {operation.idempotency_key.hex()} for this deal of"
+                rows.append(("once", f"{'and for all drafts of' if operation.by else alone} {' and '.join(owners)}"))
             if operation.has_chosen_key:
                 rows.append(("settle before", time_text(min(operation.key_ends_ms, operation.expires_ms))))
             continue

@@ -240,9 +240,9 @@ def _check_stamp(
 ) -> None:
     """Refuse to post a stamped draft that cannot settle, or could not until its deadline."""
     require_unsettled(books, operations)
-    if stamp.by and len(stamp.idempotency_key) != DIGEST_BYTES:
+    if (stamp.by or stamp.joint_owners) and len(stamp.idempotency_key) != DIGEST_BYTES:
         raise Refused(Reason.BAD_DRAFT, f"an idempotency key has {DIGEST_BYTES} bytes")
-    for owner, content in key_claims(books, stamp, operations, (post.by,)) if stamp.by else ():
+    for owner, content in key_claims(books, stamp, operations, (post.by,)):
         require_free_key(books, block, owner, stamp.idempotency_key, stamp.made_ms, content)
     if post.expires_ms >= (end_ms := ends_ms(books, block, stamp)):
         raise Refused(Reason.BAD_DRAFT, f"the deadline must be before {time_text(end_ms)}")

@@ -12,6 +12,7 @@ too, since a vote for a longer lifetime must not revive a draft whose twin the l
 The key is its author's, who may be any of the signers. So the signers also hold it jointly: two machines with different
 key files then make drafts of which only one settles, while a buyer still uses up no key of its seller. A direct
 call's key is its first signer's, so each signer's key is also held against a call with exactly the draft's operations.
+A stamp without an author holds the key in this last way only, so the steps of one approval request can share a key.
 
 The salt is random also with a key, so that nobody can guess a draft's hash and ask whether it has settled.
 
@@ -72,9 +73,9 @@ class StampDraftRule:
     signed by   by, if it is given, and joint_owners
     needs       the last place in a transaction with other operations; a draft that has not settled by any route; a
                 date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
-                operations use; with by, an idempotency key that neither it nor the group of joint owners has used, nor
-                one of them for the same operations, and a date within key_days and the key's lifetime unless the key
-                begins with "ref:"
+                operations use; with by, an idempotency key that neither it nor the group of joint owners has used; a
+                key that no joint owner has used for the same operations; with a key, a date within key_days and the
+                key's lifetime unless the key begins with "ref:"
     changes     the draft has settled, and holds the key; the record's deletion is scheduled
     refuses     (already_done), bad_draft, draft_ended, key_reused
     """
@@ -91,8 +92,6 @@ class StampDraftRule:
     def execute(self, books: Books, operation: StampDraft, block: BlockContext) -> None:
         if len(operation.idempotency_key) != (DIGEST_BYTES if operation.by or operation.joint_owners else 0):
             raise Refused(Reason.BAD_DRAFT, f"a stamp has an owner and a key of {DIGEST_BYTES} bytes, or neither")
-        if operation.joint_owners and not operation.by:
-            raise Refused(Reason.BAD_DRAFT, "a stamp with joint owners needs an author")
         if operation.made_ms > block.time_ms + DAY_MS:
             raise Refused(Reason.BAD_DRAFT, "the draft is dated in the future")
         if operation.expires_ms < block.time_ms:

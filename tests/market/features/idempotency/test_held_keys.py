@@ -206,11 +206,11 @@ def test_the_signers_of_a_draft_hold_its_key_jointly_but_not_each_alone():
     assert not [*world.books.rows(HeldKey)]
 
 
-def test_joint_owners_must_sign_and_need_an_author_and_a_key():
+def test_joint_owners_must_sign_and_need_a_key():
     world = founded()
     stamp = swap(world, "alice")[-1]
     world.refuse("unauthorised", [PAYMENT, stamp], "alice")
-    for changes in {"by": b""}, {"idempotency_key": b"short"}, {"by": b"", "joint_owners": ()}:
+    for changes in {"by": b"", "idempotency_key": b""}, {"idempotency_key": b"short"}, {"by": b"", "joint_owners": ()}:
         world.refuse("bad_draft", [PAYMENT, replace(stamp, **changes)], "alice", "bob")
 
 
@@ -295,3 +295,19 @@ def test_a_draft_lasts_for_the_shorter_of_its_own_and_the_networks_days(network_
     for age_ms, reason in (last_day * DAY_MS, "draft_ended"), (last_day * DAY_MS - 60_000, "ok"):
         stamp = replace(draft(world, age_ms)[-1], key_days=stamp_days)
         assert titles(world, world.signed([PAYMENT, stamp], "alice")) == [reason]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize("route", ["direct", "draft", "step"])
+def test_a_stamp_without_an_author_uses_up_the_key_only_for_its_operations(route, step):
+    world = founded()
+
+    def as_step(sale, salt):
+        return world.signed([*sale, StampDraft(salt * 16, world.now_ms, b"", KEY, (ALICE, BOB))], "alice", "bob")
+
+    drafted = world.signed(buyers_draft(world), "bob", "alice")
+    twin = {"direct": direct_sale(world), "draft": drafted, "step": as_step(SALE, b"a")}[route]
+    assert titles(world, *[twin, as_step(SALE, b"b")][::step]) == ["ok", "key_reused"]
+    assert titles(world, as_step(SALE[:1], b"c")) == ["ok"]
+    world.pass_days(66)
+    assert not [*world.books.rows(HeldKey)]
