@@ -131,7 +131,15 @@ async def measure_http(ledger: p2pledger.Ledger) -> Figures:
 
 async def measure_fix(ledger: p2pledger.Ledger) -> Figures:
     traders = [("authorise_venue", {"account": f"broker-{side}", "venue": _VENUE, "on": True}) for side in (1, 2)]
-    book = {"venue": _VENUE, "symbol": "BOND", "security": _BOND, "money": _CASH, "tick": "0.01", "lot": 1}
+    book = {
+        "venue": _VENUE,
+        "symbol": "BOND",
+        "security": _BOND,
+        "money": _CASH,
+        "tick": "0.01",
+        "lot": 1,
+        "timetable": "",
+    }
     for name, fields in ("set_venue", {"by": "CSDC", "asset": _BOND, "venue": _VENUE, "on": True}), *traders:
         (await ledger.all_of([(name, fields)])).check()
     (await ledger.all_of([("set_book", book)])).check()

@@ -145,7 +145,11 @@ async def first_call_us(directory: Path, kind: str) -> float:
 
 async def open_market(ledger: p2pledger.Ledger) -> None:
     (await ledger.do("set_venue", by="CSDC", asset=BOND, venue=VENUE, on=True)).check()
-    (await ledger.do("set_book", venue=VENUE, symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1)).check()
+    (
+        await ledger.do(
+            "set_book", venue=VENUE, symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1, timetable=""
+        )
+    ).check()
     for investor in _INVESTORS:
         (await ledger.transfer("broker-1", investor, BOND, 100)).check()
         (await ledger.transfer("broker-1", investor, CASH, 10_000)).check()

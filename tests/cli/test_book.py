@@ -41,7 +41,8 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
         def rows(member, line):
             return list(csv.DictReader(run(member, f"{line} --csv --as {member}").lstrip("\ufeff").splitlines()))
 
-        run("VENUE-A", f"book set --venue VENUE-A --symbol FUND --security {FUND} --money {CASH} --tick 0.1 --lot 0.5")
+        terms = f"--security {FUND} --money {CASH} --tick 0.1 --lot 0.5 --timetable="
+        run("VENUE-A", f"book set --venue VENUE-A --symbol FUND {terms}")
         draft = tmp_path / "ask.draft"
         for line in (f"book sell broker-2 FUND 10.5 --price 20.1 --draft {draft}", f"draft show {draft}"):
             assert re.search(rf"book +FUND@VENUE-A: {FUND} for {CASH}\n.*\n +quantity +10.50\n", run("broker-2", line))

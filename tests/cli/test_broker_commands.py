@@ -38,7 +38,7 @@ def test_each_cancels_all_the_orders_that_it_signed(cluster, run_as):
     market.allocate(account="broker-1", source="", target="broker-3", asset=BOND, amount=400).check()
     market.open_sub_account(account="broker-1", customer="broker-3").check()
     market.set_venue(by="CSDC", asset=BOND, venue="VENUE-A", on=True).check()
-    market.set_book(venue="VENUE-A", symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    market.set_book(venue="VENUE-A", symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1, timetable="").check()
     for quantity, seller in enumerate((HERS, "broker-1", "broker-3"), 1):
         ledger.sell(seller, "BOND", quantity, price="99.50").check()
     for member, left in ("broker-3", [1, 2]), ("broker-1", []):

@@ -41,7 +41,9 @@ def test_a_customers_business_and_history(p2pledger, tmp_path):
         market.allocate(account="broker-1", source="broker-3", target="broker-4", asset=BOND, amount=219).check()
         market.open_sub_account(account="broker-1", customer="broker-3").check()
         market.set_venue(by="CSDC", asset=BOND, venue="VENUE-A", on=True).check()
-        market.set_book(venue="VENUE-A", symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1).check()
+        market.set_book(
+            venue="VENUE-A", symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1, timetable=""
+        ).check()
         ledger.trade(HERS, "broker-2", BOND, 3, price=f"300.00 {CASH}").check()
         ledger.sell(HERS, "BOND", 10, price="99.50").check()
         run("book", "sell", HERS, "BOND", "20", "--price", "99.50")

@@ -118,7 +118,9 @@ def test_a_repeat_gets_the_first_identifiers_and_outlives_its_record(cluster):
 def test_trading_orders(cluster, run):
     ledger = cluster.ledger()
     ledger.do("set_venue", by="CSDC", asset=BOND, venue="VENUE-A", on=True).check()
-    ledger.do("set_book", venue="VENUE-A", symbol="B", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    ledger.do(
+        "set_book", venue="VENUE-A", symbol="B", security=BOND, money=CASH, tick="0.01", lot=1, timetable=""
+    ).check()
     ledger.do("set_book_phase", book="B", phase="continuous")
     order = twice(cluster, lambda each: each.buy("broker-1", "B", 1, price=5, reference="mine", once="T-1"))
     assert order.order.id == order.made

@@ -12,7 +12,15 @@ from p2pledger.primitives.schema.salts import public_salt_of
 from p2pledger.services.rscoin.party import key_named
 
 BOND, CASH, EURO = "CND100000017@CSDC", "CNY@ICBC", "EUR@ICBC"
-BOOK = {"venue": "VENUE-A", "symbol": "BOND", "security": BOND, "money": CASH, "tick": "0.01", "lot": 100}
+BOOK = {
+    "venue": "VENUE-A",
+    "symbol": "BOND",
+    "security": BOND,
+    "money": CASH,
+    "tick": "0.01",
+    "lot": 100,
+    "timetable": "",
+}
 
 
 @pytest.fixture

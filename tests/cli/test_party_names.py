@@ -117,7 +117,9 @@ def test_every_option_that_takes_a_party_resolves_its_name(
         with accept_risk("dropped-item"):
             ledger.do("register_party", sponsor="CCDC", party="broker-8", **entry).check()
         ledger.market.set_venue(by="CSDC", asset=BOND, venue="broker-8", on=True).check()
-        ledger.market.set_book(venue="broker-8", symbol="1", security=BOND, money=CASH, tick="1", lot=1).check()
+        ledger.market.set_book(
+            venue="broker-8", symbol="1", security=BOND, money=CASH, tick="1", lot=1, timetable=""
+        ).check()
         samples["order"] = ledger.buy("broker-2", "1", 1, price="1").check().made
         blank = Path(programs.__file__).with_name("templates") / "blank.vy"
         samples["program"] = ledger.deploy_program("broker-1", blank, [CASH]).check().made

@@ -119,9 +119,31 @@ def market():
             ("issue", {"asset": DOLLAR, "target": "broker-4", "amount": 99}),
             ("place_offer", {"by": "broker-4", **offer}),
             ("set_venue", {"by": "CSDC", "asset": BOND, "venue": "VENUE-A", "on": True}),
-            ("set_book", {"venue": "VENUE-A", "symbol": "B", "security": BOND, "money": CASH, "tick": 1, "lot": 1}),
+            (
+                "set_book",
+                {
+                    "venue": "VENUE-A",
+                    "symbol": "B",
+                    "security": BOND,
+                    "money": CASH,
+                    "tick": 1,
+                    "lot": 1,
+                    "timetable": "",
+                },
+            ),
             ("set_book_phase", {"book": "B", "phase": "continuous"}),
-            ("set_book", {"venue": "VENUE-A", "symbol": "C", "security": BOND, "money": CASH, "tick": 1, "lot": 1}),
+            (
+                "set_book",
+                {
+                    "venue": "VENUE-A",
+                    "symbol": "C",
+                    "security": BOND,
+                    "money": CASH,
+                    "tick": 1,
+                    "lot": 1,
+                    "timetable": "",
+                },
+            ),
             ("define", {"asset": NOTE, "kind": "security", "decimals": 0, "issuer": "broker-4", "name": "Note"}),
             ("issue", {"asset": NOTE, "target": "broker-4", "amount": 99}),
         ):

@@ -220,6 +220,13 @@ def test_the_raw_command_for_a_contract_can_accept_utc_days(cluster, p2pledger):
     assert p2pledger(*command, "--accept-risk", "no-calendar", "-d", cluster.directory).code == 0
 
 
+def test_a_new_book_needs_a_timetable_also_without_a_calendar():
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        book = {"venue": "CSDC", "symbol": "S", "security": "CNE100000007@CSDC", "money": CASH, "tick": 1, "lot": 1}
+        with pytest.raises(InvalidInput, match="field timetable is missing"):
+            cluster.ledger().market.set_book(**book)
+
+
 def test_a_new_book_states_whether_it_closes_by_itself(cluster, p2pledger, tmp_path):
     market, book = cluster.ledger().market, {"venue": "VENUE-A", "symbol": "SHARE"}
     terms = {"security": SHARE, "money": CASH, "tick": "0.01", "lot": 1}
@@ -244,7 +251,9 @@ def test_a_further_calendar_does_not_replace_the_default(cluster, p2pledger, tmp
     (file := tmp_path / "venues.toml").write_text(f'[calendars.AUCTIONS]\nby = "CSDC"\n{lines}[venues.VENUE-A]')
     refused = p2pledger("market", "venue", "apply", file, "-d", cluster.directory)
     assert (refused.code, "would replace EAST" in refused.talk + refused.data) == (2, True)
-    for by, name in ("CSDC", "EAST"), ("CSDC", "LATE"), ("CCDC", "BONDS"), ("VENUE-A", "A2"), ("VENUE-A", "A1"):
+    with pytest.raises(InvalidInput, match="BONDS would replace EAST as the default calendar of register ICBC"):
+        ledger.market.set_calendar(by="CCDC", name="BONDS", **terms)
+    for by, name in ("CSDC", "EAST"), ("CSDC", "LATE"), ("CCDC", "WEST"), ("VENUE-A", "A2"), ("VENUE-A", "A1"):
         ledger.market.set_calendar(by=by, name=name, **terms | {"weekend": "sat,sun"}).check()
     assert ledger.operation("announce_action", **DIVIDEND).calendar == "EAST"
 

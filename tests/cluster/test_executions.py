@@ -16,7 +16,9 @@ async def test_executions_resume_from_any_cursor_after_a_crash(tmp_path):
     async with Cluster(["SSE"], seed=7, directory=tmp_path, index=True) as cluster:
         ledger = await cluster.ledger()
         await ledger.do("set_venue", by="CSDC", asset=BOND, venue="SSE", on=True)
-        await ledger.do("set_book", venue="SSE", symbol="B", security=BOND, money=CASH, tick="0.01", lot=1)
+        await ledger.do(
+            "set_book", venue="SSE", symbol="B", security=BOND, money=CASH, tick="0.01", lot=1, timetable=""
+        )
         book = book_id(cluster.consortium.account("SSE"), "B").hex()
         for by, side, quantity in ("broker-1", "sell", 10), ("broker-2", "buy", 4):
             terms = {"book": book, "side": side, "quantity": quantity, "price": "100.25", "reference": side}

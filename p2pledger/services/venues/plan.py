@@ -229,7 +229,7 @@ class Plan:
             raise BadCell("by", f"{owner} is not a depository, operator or venue")
         if change and present is not None and present.owner != by:
             raise BadCell("by", f"only its keeper {market.name(present.owner)} may change it: {change}")
-        if risk := describe_new_default(wanted, market.keepers.values(), market.calendars.values()):
+        if present is None and (risk := await describe_new_default(self._client, wanted)):
             raise BadCell("", f"{risk}. Rename it, or first create it with 'p2pledger market calendar set'")
         self._makes[name] = self._add("", Kind.CALENDAR, name, change, self._guarded(wanted, terms), by)
         self._tables[Table.CALENDARS].setdefault(calendar_key(name), replace(NO_CALENDAR, owner=by, name=name).encode())
@@ -274,11 +274,8 @@ class Plan:
                         raise BadCell("calendar", 'name the calendar of the timetable, or give "" for UTC days')
                 if "quoted_per" not in fields and (not terms or wanted.quoted_per != present[symbol].quoted_per):
                     await require_unit_quotes(self._client, wanted.security)
-                has_days = self._file.calendars or self._market.register_calendar(wanted.security).name
-                if has_days and not terms and "timetable" not in fields:
-                    raise BadCell(
-                        "timetable", "it is missing, so day orders would not end. Give [] to close it by hand"
-                    )
+                if not terms and "timetable" not in fields:
+                    raise BadCell("timetable", "it is missing, so day orders would not end. Give [] to close by hand")
                 if wanted.calendar not in self._bad_calendars:
                     books = Books(TableReader(self._tables))
                     wanted, change = book_change(books, wanted, present.get(symbol), self._names)

@@ -36,7 +36,7 @@ def exchange():
         made, ledger = Market(cluster.directory, at_noon(cluster)), cluster.ledger("CSDC")
         do = ledger.market
         do.set_venue(by="CSDC", asset=BOND, venue="SSE", on=True).check()
-        do.set_book(venue="SSE", symbol="B/1", security=BOND, money=CASH, tick="0.01", lot=1).check()
+        do.set_book(venue="SSE", symbol="B/1", security=BOND, money=CASH, tick="0.01", lot=1, timetable="").check()
         do.set_book_phase(by="SSE", book="B/1", phase="call").check()
         first = ledger.sell("broker-1", "B/1", 10, price="100.00", reference="S-1").check()
         ledger.buy("broker-2", "B/1", 10, price="100.20", reference="B-1").check()

@@ -219,7 +219,7 @@ async def trade_by_fix(facts):
 def write_gateway(facts):
     market(f"market venue enable --by CSDC --asset {SHARE} --venue SSE")
     market("market venue authorise --by broker-1 --venue SSE")
-    market(f"book set --venue SSE --symbol SMPL --security {SHARE} --money {CASH} --tick 0.01 --lot 1")
+    market(f"book set --venue SSE --symbol SMPL --security {SHARE} --money {CASH} --tick 0.01 --lot 1 --timetable=")
     plainly("fix init gateway --as SSE --client BROKER1 --account broker-1 --port 0")
     file = Path("gateway/gateway.toml")
     file.write_text(file.read_text().replace(str(Path.cwd()), ".."))  # It has to work wherever it is unpacked.

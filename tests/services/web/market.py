@@ -108,7 +108,7 @@ def play(cluster: sync.Cluster) -> None:
     ).check()
     venue = "VENUE-B" if "VENUE-B" in ledger.names().accounts else "VENUE-A"  # A small cluster has one.
     market.set_venue(by="CSDC", asset=BOND, venue=venue, on=True).check()
-    market.set_book(venue=venue, symbol="GOV/17", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    market.set_book(venue=venue, symbol="GOV/17", security=BOND, money=CASH, tick="0.01", lot=1, timetable="").check()
     ledger.sell("broker-8", "GOV/17", 30, price="100.25", time_in_force="gtc", reference="ASK-1").check()
     ledger.buy("broker-7", "GOV/17", 10, price="100.30").check()
     market.halt_book(by=venue, book="GOV/17", on=True, reason="news pending").check()

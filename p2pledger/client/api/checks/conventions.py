@@ -15,7 +15,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.matching import DefaultCalendar
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -44,15 +43,9 @@ async def require_conventions(
             if fields.get("quoted_per") is None:
                 await require_unit_quotes(client, operation.security)
             if fields.get("timetable") is None:
-                await _require_timetable(client, operation.security)
-
-
-async def _require_timetable(client: Client, security: bytes) -> None:
-    """Raise InvalidInput ``missing_field`` for a new book that states no hours, in a market that has days."""
-    if calendar := (await client.view(DefaultCalendar, "default_calendar", security)).statement.name:
-        why = f"the book would not close by itself, so its day orders would outlast the days of calendar {calendar}"
-        hint = "Give one such as '09:00 continuous, 17:00 closed', or an empty one ('') if you close the book yourself"
-        raise InvalidInput("field timetable is missing", why=why, hint=hint, code="missing_field")
+                why = "the book would not close by itself, so a day order could fill on a later day"
+                hint = "Give one such as '09:00 continuous, 17:00 closed', or '' if you close the book yourself"
+                raise InvalidInput("field timetable is missing", why=why, hint=hint, code="missing_field")
 
 
 async def require_unit_quotes(client: Client, security: bytes) -> None:

@@ -5,7 +5,7 @@ With UTC days, a record date would end during a local trading day, and a repo's 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -29,7 +29,6 @@ from p2pledger.primitives.schema.amendments import key_of
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.reading.queries import Queries
-    from p2pledger.market.conditions.calendars import CalendarRow
     from p2pledger.primitives.schema.schemas import Operation
 
 _Dated: TypeAlias = AnnounceAction | AnnounceReorganisation | CallVote | AgreeRepoTerms
@@ -52,8 +51,8 @@ async def with_register_calendars(
     for at, (operation, fields) in enumerate(zip(operations, written, strict=True)):
         if isinstance(operation, AgreeContract | ServiceBond):
             await confirm_contract_calendar(client, operation)
-        if isinstance(operation, SetCalendar):
-            await _confirm_new_calendar(client, operation)
+        if isinstance(operation, SetCalendar) and (risk := await describe_new_default(client, operation)):
+            confirm_risk(Risk.DEFAULT_CALENDAR, risk, "Give it a name that comes later in the alphabet")
         if not isinstance(operation, _Dated):
             continue
         subject = operation.id if isinstance(operation, AgreeRepoTerms) else _assets(operation)[0][:_INSTRUMENT_BYTES]
@@ -84,26 +83,33 @@ async def confirm_contract_calendar(client: Queries, contract: AgreeContract | S
         confirm_risk(Risk.NO_CALENDAR, risk, f'Name the register\'s calendar in the terms: "calendar": "{name}"')
 
 
-async def _confirm_new_calendar(client: Client, calendar: SetCalendar) -> None:
-    from p2pledger.engine.ledger.tables import Register
-    from p2pledger.market.conditions.calendars import CalendarRow
+async def describe_new_default(client: Client, calendar: SetCalendar) -> str:
+    """Say which calendar a new one would replace as a register's default; empty if none.
 
-    registers, calendars = [(await rows_of_kind(client, kind.table)).values() for kind in (Register, CalendarRow)]
-    keepers = [Register.decode(row).depository for row in registers]
-    if risk := describe_new_default(calendar, keepers, map(CalendarRow.decode, calendars)):
-        confirm_risk(Risk.DEFAULT_CALENDAR, risk, "Give it a name that comes later in the alphabet")
-
-
-def describe_new_default(calendar: SetCalendar, keepers: Container[bytes], present: Iterable[CalendarRow]) -> str:
-    """Say which calendar a new one would replace as the default of its owner's registers; empty if none.
-
-    The default is the keeper's first calendar by name. Another one would move new trades to other hours and another
-    netting market, and a waiting side would no longer match its counterpart.
+    That would move new trades to other hours and another netting market, and a waiting side would no longer match its
+    counterpart. Only a keeper's first calendar is meant to do so, in its own registers.
     """
-    default = min((row.name for row in present if row.owner == calendar.by), default="")
-    if calendar.by not in keepers or calendar.name >= default:
+    from p2pledger.client.access.remote import TableReader
+    from p2pledger.engine.ledger.tables import Register, Table
+    from p2pledger.market.conditions.calendars import NO_CALENDAR, calendar_key
+    from p2pledger.market.conditions.membership import SuccessorRow
+    from p2pledger.market.reading.days import calendar_of
+
+    calendars, key = await rows_of_kind(client, Table.CALENDARS), calendar_key(calendar.name)
+    if not calendars or key in calendars:
         return ""
-    return f"{calendar.name} would replace {default} as the calendar of all new business that names none"
+    registers = await rows_of_kind(client, Table.REGISTERS)
+    successors = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
+    tables: dict[int, dict[bytes, bytes]] = {Table.REGISTERS: registers, Table.GOVERNANCE: successors}
+    added = replace(NO_CALENDAR, owner=calendar.by, name=calendar.name).encode()
+    before, after = (TableReader({**tables, Table.CALENDARS: rows}) for rows in (calendars, {**calendars, key: added}))
+    for code, row in registers.items():
+        default = calendar_of(before, code)
+        is_keepers_first = Register.decode(row).depository == calendar.by != default.owner
+        if default.name and not is_keepers_first and calendar_of(after, code).name == calendar.name:
+            register = code.rstrip(b"\0").decode()
+            return f"{calendar.name} would replace {default.name} as the default calendar of register {register}"
+    return ""
 
 
 def _read_terms(encoded: bytes) -> dict[object, object]:

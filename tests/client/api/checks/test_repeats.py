@@ -139,7 +139,7 @@ def test_the_command_reports_a_repeat(market, p2pledger):
 
 def test_an_order_with_a_reference_enters_once(market):
     ledger = market.ledger
-    ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1, timetable="").check()
     ledger.do("set_book_phase", book="B", phase="continuous").check()
     references = "S-1", "S-1", "S-2", "s-1", None, None
     outcomes = [ledger.sell(SELLER, "B", 5, price="10", reference=each, expires_ms="1h") for each in references]
@@ -148,7 +148,7 @@ def test_an_order_with_a_reference_enters_once(market):
 
 def test_orders_and_contracts_get_private_salts(market, p2pledger, tmp_path):
     ledger, place = market.ledger, ("-d", market.cluster.directory)
-    ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1).check()
+    ledger.do("set_book", venue=VENUE, symbol="B", security=BOND, money=CASH, tick="0.01", lot=1, timetable="").check()
     ledger.do("set_book_phase", book="B", phase="continuous").check()
     (path := tmp_path / "loan.json").write_text(json.dumps(loans.loan(principal="100") | {"contractID": "L-1"}))
     ledger.sell(SELLER, "B", 5, price="10", reference="S-1").check()

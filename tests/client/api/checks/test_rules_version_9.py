@@ -23,7 +23,9 @@ def test_no_bid_outlives_an_announced_coupon(rules):
         dates = {"record_day": "2031-03-10", "payment_day": "2031-03-12"}
         ledger.all_of([("announce_action", coupon | dates | {"asset": x}) for x in (BOND, BOND[:13] + "CCDC")]).check()
         market.set_venue(by="CSDC", asset=BOND, venue="VENUE-A", on=True).check()
-        market.set_book(venue="VENUE-A", symbol="GOV", security=BOND, money=CASH, tick="0.01", lot=1).check()
+        market.set_book(
+            venue="VENUE-A", symbol="GOV", security=BOND, money=CASH, tick="0.01", lot=1, timetable=""
+        ).check()
         market.set_book_phase(by="VENUE-A", book="GOV@VENUE-A", phase="continuous").check()
         terms = {"security": BOND, "quantity": 2, "money": CASH}
         request = market.request_quotes(by="broker-2", side="sell", expires_ms="9d", **terms).check().made

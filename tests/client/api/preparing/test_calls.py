@@ -36,7 +36,9 @@ ORDER = {"by": "broker-1", "book": "BOND@VENUE-A", "side": "buy", "quantity": 2,
 
 async def open_book(ledger):
     (await ledger.do("set_venue", by="CSDC", asset=BOND, venue="VENUE-A", on=True)).check()
-    listed = await ledger.do("set_book", venue="VENUE-A", symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1)
+    listed = await ledger.do(
+        "set_book", venue="VENUE-A", symbol="BOND", security=BOND, money=CASH, tick="0.01", lot=1, timetable=""
+    )
     return listed.check().made
 
 

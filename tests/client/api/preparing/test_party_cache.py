@@ -118,7 +118,11 @@ async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p
             return done.data + done.talk
 
         (await ledger.do("set_venue", by="CSDC", asset=BOND, venue="VENUE-A", on=True)).check()
-        (await ledger.do("set_book", venue="VENUE-A", symbol="B", security=BOND, money=CASH, tick="1", lot=1)).check()
+        (
+            await ledger.do(
+                "set_book", venue="VENUE-A", symbol="B", security=BOND, money=CASH, tick="1", lot=1, timetable=""
+            )
+        ).check()
         (await send_transfer(ledger, fund, 5)).check()
         await run("tx", "transfer", fund, "broker-2", BOND, 1)
         await run("book", "sell", fund, "B", 1, "--price", 100)

@@ -179,7 +179,15 @@ class Site:
         self.symbol, self.port, self.books = f"S{next(_numbers)}", 0, []
 
     async def list_book(self, **terms):
-        terms = {"symbol": self.symbol, "security": SHARE, "money": CASH, "tick": "0.01", "lot": 1, **terms}
+        terms = {
+            "symbol": self.symbol,
+            "security": SHARE,
+            "money": CASH,
+            "tick": "0.01",
+            "lot": 1,
+            "timetable": "",
+            **terms,
+        }
         outcome = await self.ledger.do("set_book", venue=VENUE, **terms)
         self.book = outcome.check().made
         self.books.append(self.book)

@@ -208,7 +208,15 @@ async def test_many_venues_share_a_gateway(tmp_path):
     async with Cluster(1, seed=7, directory=tmp_path / "c", members=members, index=True, processes=False) as cluster:
         site = Site(cluster.directory, tmp_path, await cluster.ledger())
         for name in venues:
-            book = {"venue": name, "symbol": site.symbol, "security": SHARE, "money": CASH, "tick": "1", "lot": 1}
+            book = {
+                "venue": name,
+                "symbol": site.symbol,
+                "security": SHARE,
+                "money": CASH,
+                "tick": "1",
+                "lot": 1,
+                "timetable": "",
+            }
             (await site.ledger.all_of([*opening(name), ("set_book", book)])).check()
 
         async def trade(name, quantity):
