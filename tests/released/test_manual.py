@@ -40,7 +40,13 @@ class Edit(NamedTuple):
 
 
 OTHER_REGISTER = "that leaves out another register of its security"
+TIMETABLE = "A new book must state its `timetable`"
 EDITS = (
+    *(
+        Edit(TIMETABLE, f"docs/{page}.md", "--tick 0.01 --lot 1", "--tick 0.01 --lot 1 --timetable ''")
+        for page in ("integrating/fix", "market/exchange", "market/omnibus")
+    ),
+    Edit(TIMETABLE, "docs/operating/venues.md", "members_only = true }", "members_only = true, timetable = [] }"),
     Edit(
         "`--accept-risk revealed-owner`",
         "docs/market/confidential.md",
