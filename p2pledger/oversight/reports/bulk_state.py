@@ -58,8 +58,9 @@ class BulkState:
             branch.put(_POINTERS, identifier, pointer)
         self._records = records = branch.commit()
         instructions, legs = self._rows[_INSTRUCTIONS], self._rows[_LEGS]
-        for identifier in pointers:
-            if row := records.get(_INSTRUCTIONS, identifier):
+        for identifier, pointer in pointers.items():
+            # The core returns the pointer itself if the record lacks the instruction.
+            if (row := records.get(_INSTRUCTIONS, identifier)) != pointer:
                 instructions[identifier], own = row, records.scan(_LEGS, identifier)
                 legs.update(own)
                 legs[leg_key(identifier, len(own))] = None  # A reader of legs stops at the first gap.

@@ -12,11 +12,13 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data import cache
 from p2pledger.oversight.data.arrow import values_of
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES, DataTable
+from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transfer
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.policies import Policy
@@ -91,6 +93,24 @@ def test_cached_tables_equal_those_of_all_history(seed, tmp_path):
     counts = cached_walks.compare(seed, tmp_path / "node")
     assert counts["settled trades"] > 0
     assert counts["answers"] > 20
+
+
+@pytest.mark.slow
+def test_a_walk_in_which_a_later_pointer_names_another_record(tmp_path):
+    cached_walks.compare(17, tmp_path / "node")
+
+
+def test_a_pointer_of_another_height_changes_no_row(days):
+    with closing(Past.beside(days.directory)) as past:
+        index, height = past.index, past.index.height
+        rows = dict(index.rows(Table.INSTRUCTIONS, height))
+        pointers = fetch_pointers(index, rows, height)
+        for read_at, given in ((1, pointers), (height, dict.fromkeys(rows, min(pointers.values())))):
+            state = BulkState(index, read_at)
+            state.fetch(given)
+            for each in rows:
+                assert state.get(Table.INSTRUCTIONS, each) == index.row(Table.INSTRUCTIONS, each, read_at)
+                assert state.scan(Table.LEGS, each) == index.rows(Table.LEGS, read_at, each)
 
 
 def test_only_new_blocks_and_open_trades_are_derived_and_pieces_do_not_pile_up(days, derived):
