@@ -12,6 +12,7 @@ false answer cannot keep a node from another peer.
 
 On a slow line a body may be under way for longer than the window. It counts as *queued* while data keeps arriving from
 its supplier, unless a body of its stream that was requested later has come. A queued body is not given up.
+A supplier can pretend that for ever, so no body is awaited for more than half an hour.
 
 Timeouts count ticks, as in ``fetching.py``.
 """
@@ -42,6 +43,8 @@ _QUEUED_TICKS: Final = 300
 _SEEK_TICKS: Final = 5
 """The least interval between two floods for one body."""
 _MAX_TICKS: Final = WINDOW_MS // TICK_MS
+_MAX_TOTAL_TICKS: Final = 30 * 60_000 // TICK_MS
+"""How long a body may be under way. That is enough for an origin's whole window at 300 kbit/s."""
 _GIVE_UP_TICKS: Final = {BodyState.GONE: 50, BodyState.REJECTED: 5}
 """How long another path has to supply a body after such an answer."""
 
@@ -54,8 +57,9 @@ class _Need:
     """The link that brought the notice. It is empty if the window has none."""
     supplier: bytes
     """The link that leads to the body, if one is known."""
-    progress_tick: int
-    """When the need began, or the body was last known to be under way."""
+    first_tick: int
+    progress_tick: int = 0
+    """When the body was last known to be under way."""
     requested_tick: int = 0
     """When the supplier was asked."""
     asked_tick: int = 0
@@ -77,6 +81,10 @@ class _Need:
     @property
     def is_wanted(self) -> bool:
         return bool(self.topic or self.askers or self.is_kept)
+
+    @property
+    def deadline_tick(self) -> int:
+        return min(max(self.first_tick, self.progress_tick) + _MAX_TICKS, self.first_tick + _MAX_TOTAL_TICKS)
 
 
 @dataclass(slots=True)
@@ -235,7 +243,7 @@ class Bodies:
                 if is_queued := self._is_queued(needs, number, need):
                     need.progress_tick = self._tick
                 is_refused = need.refusal is not None and need.refusal[1] <= self._tick
-                if is_refused or self._tick >= need.progress_tick + _MAX_TICKS:
+                if is_refused or self._tick >= need.deadline_tick:
                     self._give_up(needs, number, need)
                 elif need.is_wanted and self._tick >= need.asked_tick + _timeout_ticks(need, is_queued=is_queued):
                     need.is_seeking, need.asked_tick = True, self._tick

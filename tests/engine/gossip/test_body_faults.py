@@ -63,6 +63,25 @@ def test_a_supplier_that_sends_only_other_data_is_replaced():
     assert subscriber.delivered[frame()] == 1
 
 
+@pytest.mark.parametrize("pretence", ["answers", "other data"])
+def test_a_supplier_that_only_pretends_causes_a_counted_loss(monkeypatch, pretence):
+    monkeypatch.setattr("p2pledger.engine.gossip.bodies._MAX_TOTAL_TICKS", 900)
+    network, (origin, relay, subscriber) = chain(3)
+    subscribe(subscriber)
+    monkeypatch.setattr(relay.mesh.bodies, "serve", lambda *_, **__: None)
+    network.publish(origin, frame(), topic="frames")
+    network.publish(origin, b"after")
+    for second in range(95):
+        assert second > 85 or not subscriber.delivered
+        network.run(1)
+        if pretence == "answers":
+            inject(network, relay, subscriber, BodyAnswer(origin.mesh.streams.own.id, (0,), BodyState.FOUND.value))
+        else:
+            session = subscriber.mesh.links.sessions[relay.link]
+            network._deliver(relay, subscriber, [Received(session, to_payloads(frame())[2])])
+    assert (list(subscriber.delivered), subscriber.counters.missing) == ([b"after"], 1)
+
+
 @pytest.mark.parametrize("length", [3, 5])
 def test_a_relay_stops_only_when_the_subscribers_beyond_it_have_the_data(length):
     network, (origin, relay, *_, subscriber) = chain(length)
