@@ -41,8 +41,8 @@ async def write_draft(
 
 def print_draft(draft: Draft, path: Path, *, as_json: bool, local: Container[str] = ()) -> None:
     """Print a draft's contents and the next step, if possible for one of the ``local`` members."""
-    from p2pledger.client.api.checks.order_disclosure import restrictive_orders
     from p2pledger.client.api.drafting.drafts import posted_drafts_signed_by
+    from p2pledger.client.api.sending.disclosures import restrictive_orders
 
     body = draft.transaction
     agreed = {identifier.hex(): operations for identifier, _, operations in posted_drafts_signed_by(draft)}

@@ -280,6 +280,7 @@ async def _finish_interrupted(
 
     ``new`` is the transaction that this run would send, and ``keypairs`` would sign it.
     """
+    from p2pledger.client.api.sending.disclosures import is_disclosure, restrictive_orders
     from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.chain.validity import has_expired, validity_text
     from p2pledger.primitives.reasons import Reason
@@ -312,6 +313,8 @@ async def _finish_interrupted(
         command.advance()
         return replace(Ending.of_repeat(replace(first, is_repeat=True)), has_settled_now=first.height > height_before)
     if first.open_until and first.code == Reason.FEE_TOO_LOW and new and new.max_fee > body.max_fee:
+        if all(map(is_disclosure, body.operations)) and not restrictive_orders(body.operations):
+            return None  # A secret cannot wait for a day, and counts only once.
         raise InvalidInput(
             f"the maximum fee cannot rise while transaction {body.id.hex()} may still settle",
             why="both would settle if the network lowered its fee",

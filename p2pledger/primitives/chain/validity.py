@@ -29,7 +29,7 @@ LONG_LEAD_MS: Final = 25 * 3_600_000
 CALL_VALIDITY_S: Final = 180
 """How long the transaction of a call or a command lasts. The rest of the lead allows for wrong clocks."""
 DRAFT_VALIDITY_S: Final = 24 * 3_600
-"""How long a draft lasts, and the most that a client asks for."""
+"""How long a draft or a transaction with a secret lasts, and the most that a client asks for."""
 
 
 def is_deadline(valid_until: int) -> bool:

@@ -18,11 +18,11 @@ from typing import Annotated, Any, Final
 
 from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
-from p2pledger.client.api.checks.order_disclosure import restrictive_orders
 from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable, stamp_with_key
 from p2pledger.client.api.drafting.drafts import Draft, posted_drafts_signed_by, require_posted_contents
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
 from p2pledger.client.api.preparing.signers import no_signers_error
+from p2pledger.client.api.sending.disclosures import restrictive_orders
 from p2pledger.client.api.sending.idempotency import attach_key
 from p2pledger.client.risks import accepting, parse_risks
 from p2pledger.market.conditions.custody import entitled_to, is_supervisor

@@ -6,12 +6,13 @@ target that reads it can move its units first. A draft file reaches the ledger o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.names import fetch_node_names
+from p2pledger.client.api.sending.disclosures import restrictive_orders
 from p2pledger.client.risks import Risk, confirm_risks
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Fields, decode
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.schema.schemas import Operation
 
-_ORDERS: Final = frozenset({"Order", "StopMarket", "OrderRecovery", "FreezeNotes", "SeizeNote"})
-"""They are listed by name, to avoid importing their modules."""
 _OWNERS_TABLE: Final = 17
 _GOVERNANCE_TABLE: Final = 53
 _GOVERNANCE_KEY_BYTES: Final = 81
@@ -38,11 +37,6 @@ class _Owner(NamedTuple):
     custodian: bytes
     is_sub_account: bool
     upper: bytes
-
-
-def restrictive_orders(operations: Iterable[Operation]) -> list[Operation]:
-    """Return the regulatory orders that a target could evade, which are all but releases."""
-    return [each for each in operations if type(each).__name__ in _ORDERS and not getattr(each, "lifts", b"")]
 
 
 def require_no_posted_order(operation: str, fields: Mapping[str, Any], names: Names) -> None:

@@ -35,6 +35,7 @@ from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, class
 from p2pledger.client.api.sending.bundling import Unsigned, is_worth_bundling, sign_transactions
 from p2pledger.client.api.sending.business_rules import operations_in
 from p2pledger.client.api.sending.clocks import SigningClock
+from p2pledger.client.api.sending.disclosures import is_disclosure
 from p2pledger.client.api.sending.idempotency import (
     attach_key,
     find_first_of_refused,
@@ -257,17 +258,18 @@ class ReliableSubmitter(Submissions):
         *,
         max_fee: int | None = None,
         salt: bytes = b"",
-        valid_for_s: float = CALL_VALIDITY_S,
+        valid_for_s: float | None = None,
         valid_heights: int | None = None,
     ) -> Transaction:
         """Return an unsigned atomic transaction of these operations, valid for ``valid_for_s``: at most a day.
 
         ``payer`` pays the fee, which is limited to the current one unless ``max_fee`` is given. ``salt`` has 16 bytes,
-        and is random by default. With ``valid_heights`` it expires after so many blocks instead. On a network without
-        deadlines it lasts 1,000 blocks, or ``replay_window`` if ``valid_for_s`` is above its default.
+        and is random by default. The default validity is three minutes, or a day if the transaction reveals a secret
+        or a regulatory order. With ``valid_heights`` it expires after so many blocks instead. On a network without
+        deadlines it lasts 1,000 blocks, or ``replay_window`` if ``valid_for_s`` is above three minutes.
         """
         require_valid_operations(operations)
-        if not 0 < valid_for_s <= DRAFT_VALIDITY_S:
+        if valid_for_s is not None and not 0 < valid_for_s <= DRAFT_VALIDITY_S:
             raise InvalidInput(f"valid_for_s must be above 0 and at most {DRAFT_VALIDITY_S:,}", code="usage")
         await self._require_business_rules(operations)
         with allow_stale_while_preparing():
@@ -276,10 +278,12 @@ class ReliableSubmitter(Submissions):
             else:
                 height = await self._best_height()
             self.seen_height = max(height, self.seen_height)
-            if valid_heights is None:
+            if valid_heights is not None:
+                valid_until = self.seen_height + min(valid_heights, self._genesis.parameters.replay_window)
+            elif valid_for_s is not None:
                 valid_until = await self.next_valid_until(valid_for_s, is_cached=False)
             else:
-                valid_until = self.seen_height + min(valid_heights, self._genesis.parameters.replay_window)
+                valid_until = await self._default_valid_until(any(map(is_disclosure, operations)), is_cached=False)
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
 
@@ -298,6 +302,13 @@ class ReliableSubmitter(Submissions):
             if deadline_ms := await self.signing_clock.deadline(valid_for_s, is_cached=is_cached):
                 return deadline_ms
         return else_height or self.seen_height + (window if valid_for_s > CALL_VALIDITY_S else self._validity_blocks)
+
+    async def _default_valid_until(self, has_disclosure: bool, *, is_cached: bool = True) -> int:
+        """Return the ``valid_until`` of a call. A disclosure must outlast a halt, as any height does."""
+        if not has_disclosure:
+            return await self.next_valid_until(is_cached=is_cached)
+        height = self.seen_height + self._validity_blocks
+        return await self.next_valid_until(DRAFT_VALIDITY_S, is_cached=is_cached, else_height=height)
 
     async def _require_sendable(self, operations: Callable[[], Iterable[Operation]], timeout_s: float = inf) -> None:
         """Refuse business under retired rules before an outbox keeps it, which would send it after the upgrade."""
@@ -412,7 +423,8 @@ class ReliableSubmitter(Submissions):
 
     async def _sign(self, numbered: Iterable[tuple[int, TransactionIntent]], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, given with its position, unless it already has a transaction that may settle."""
-        intents, valid_until = dict(numbered), 0
+        intents = dict(numbered)
+        valid_until: dict[bool, int] = {}  # By whether the transaction has a disclosure.
         named: dict[str, OutboxEntry] = {}
         found: dict[int, OutboxEntry] = {}
         new: list[OutboxEntry] = []
@@ -447,16 +459,18 @@ class ReliableSubmitter(Submissions):
                     await self.reconnect()
             if once and times_ms is None:
                 times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
-            while not valid_until:
+            has_disclosure = any(map(is_disclosure, intent.operations))
+            while has_disclosure not in valid_until:
                 try:
                     with allow_stale_while_preparing():
-                        valid_until = await self.next_valid_until()
+                        valid_until[has_disclosure] = await self._default_valid_until(has_disclosure)
                 except ConnectionLost:
                     await self.reconnect()
             operations = tuple(intent.operations)
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             salt = salts[16 * number : 16 * number + 16]
-            body = Transaction(self._genesis.network_id, valid_until, salt, intent.payer, operations, max_fee)
+            until = valid_until[has_disclosure]
+            body = Transaction(self._genesis.network_id, until, salt, intent.payer, operations, max_fee)
             if once and times_ms:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
                 limit = self._genesis.parameters.max_transaction_bytes

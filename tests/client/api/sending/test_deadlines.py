@@ -1,5 +1,6 @@
 """Calls and drafts last a stated time by the node's clock, and pay once when that time has passed."""
 
+from hashlib import sha256
 from types import SimpleNamespace
 
 import pytest
@@ -8,9 +9,11 @@ import trio
 from p2pledger import Cluster
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch
+from p2pledger.client.api.sending.deliveries import TransactionIntent
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
-from tests.client.api.market_calls import requests_of
+from tests.client.api.market_calls import BOND, requests_of
 
 pytestmark = pytest.mark.slow
 
@@ -86,6 +89,29 @@ async def test_a_draft_lasts_a_day(cluster):
         await ledger.sign(late)
     assert (await ledger.submit(late)).reason is Reason.EXPIRED
     assert (await ledger.submit(timely)).height == first.check().height
+
+
+async def test_a_claim_outlasts_a_halt_after_its_call_has_ended(monkeypatch):
+    async with Cluster(1, seed=7, processes=False) as cluster:
+        ledger, secret = await cluster.ledger(), b"public once it is ordered"
+        client, sides = ledger.client, {"account": "broker-1", "beneficiary": "broker-2", "asset": BOND, "amount": 1}
+        lock = await ledger.market.open_escrow(**sides, preimage_hash=sha256(secret).hexdigest(), expires_ms="2d")
+        claim = await ledger.operation("fulfil_escrow", escrow=lock.check().made, preimage=secret.hex())
+        plain = await ledger.operation("open_channel", owner="broker-1", channel="late")
+        intents = [TransactionIntent([each], *await ledger.signing([plain])) for each in (plain, claim)]
+
+        async def wait_in_halt(_):
+            await trio.sleep_forever()
+
+        monkeypatch.setattr(client, "_deliver", wait_in_halt)
+        with pytest.raises(InvalidInput, match="final within") as late:
+            await client.execute_intents(intents, 1)
+        monkeypatch.undo()
+        await cluster.fast_forward("23h")
+        signed = list(late.value.unfinished.values())
+        sent = [SignedTransaction.decode(each, limit_bytes=len(each)).transaction.operations for each in signed]
+        reasons = [each.reason for each in await client.submit_and_wait(signed)]
+        assert (sent, reasons) == ([(plain,), (claim,)], [Reason.EXPIRED, Reason.OK])
 
 
 async def test_the_clients_of_a_node_with_a_fast_clock_are_served():

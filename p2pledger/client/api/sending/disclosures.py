@@ -1,0 +1,30 @@
+"""Recognises the operations that do harm if a block publishes them without executing them.
+
+A hash lock's secret lets the lock's owner take both sides of a swap. A lottery's secret shows the draw too early, and a
+regulatory order warns its target. A block also publishes a transaction that has expired in a halt, so these last as
+long as a draft.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.schema.schemas import Operation
+
+_ORDERS: Final = frozenset({"Order", "StopMarket", "OrderRecovery", "FreezeNotes", "SeizeNote"})
+"""Operations are recognised by name, to avoid importing their modules."""
+
+
+def is_disclosure(operation: Operation) -> bool:
+    """Return whether an operation reveals a secret, or is a regulatory order that its target could evade."""
+    name = type(operation).__name__
+    if name == "FulfilEscrow":
+        return bool(getattr(operation, "preimage", b""))
+    return name == "RevealSecret" or (name in _ORDERS and not getattr(operation, "lifts", b""))
+
+
+def restrictive_orders(operations: Iterable[Operation]) -> list[Operation]:
+    """Return the regulatory orders that a target could evade, which are all but releases."""
+    return [each for each in operations if type(each).__name__ in _ORDERS and is_disclosure(each)]
