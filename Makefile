@@ -1,4 +1,4 @@
-# Everything here prepares its own virtual environment: Python 3.11 or newer, gcc or clang, make and git are enough.
+# Everything here prepares its own virtual environment: Python 3.15 or newer, gcc or clang, make and git are enough.
 #
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
 #   make test    one case of each rule, interface and access check  PYTEST_ARGS='tests/engine/ledger -x'
@@ -227,10 +227,10 @@ dist: $(PIP_STAMP)
 test-dist: dist
 	@PIP_CONSTRAINT=$(abspath $(CONSTRAINTS)) PIP_BUILD_CONSTRAINT=$(abspath $(CONSTRAINTS)) $(BIN)/python tests/installed.py
 
-# One resolution for all platforms and every Python from 3.11 on. The extra `dev` repeats the build requirements.
+# One resolution for all platforms and every Python from 3.15 on. The extra `dev` repeats the build requirements.
 lock: $(PIP_STAMP)
 	@$(PIP) uv
-	$(BIN)/uv pip compile --quiet --universal --python $(BIN)/python --python-version 3.11 --annotation-style line \
+	$(BIN)/uv pip compile --quiet --universal --python $(BIN)/python --python-version 3.15 --annotation-style line \
 	  --custom-compile-command 'make lock' --output-file constraints.txt $(LOCK_ARGS) \
 	  pyproject.toml --all-extras --group docs --group dist --group lock
 
@@ -249,8 +249,8 @@ SYSTEM_PYTHON = $(shell /usr/bin/python3 -c '$(HAS_HEADERS)' 2>/dev/null && echo
 
 $(HOME_STAMP):
 	@set -eu; \
-	for candidate in $(or $(PYTHON),$(SYSTEM_PYTHON) python3.11 python3 python3.12 python3.13 python3.14 python3.15 python); do \
-	  if "$$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
+	for candidate in $(or $(PYTHON),$(SYSTEM_PYTHON) python3 python3.15 python); do \
+	  if "$$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 15))' >/dev/null 2>&1; then \
 	    if ! "$$candidate" -c 'import ensurepip, venv' >/dev/null 2>&1; then \
 	      echo "make: $$candidate has no venv module; install it (Debian, Ubuntu: apt-get install python3-venv)" >&2; exit 1; \
 	    fi; \
@@ -260,7 +260,7 @@ $(HOME_STAMP):
 	    exit 0; \
 	  fi; \
 	done; \
-	echo "make: no Python 3.11 or newer found; install one, or name it: make PYTHON=/path/to/python3.11 ..." >&2; exit 1
+	echo "make: no Python 3.15 or newer found; install one, or name it: make PYTHON=/path/to/python3.15 ..." >&2; exit 1
 
 $(PIP_STAMP): $(HOME_STAMP) constraints.txt
 	@$(PIP) --upgrade pip
@@ -284,5 +284,5 @@ $(TOOLS_STAMP): $(INSTALL_STAMP)
 	@$(BIN)/python -c 'import tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
 	  print(*(one for extra in extras.values() for one in extra if not one.startswith("p2pledger")), sep="\n")' > $(VENV)/tools.txt
 	@$(BIN)/python -m compileall -qq p2pledger & trap wait EXIT; \
-	  $(PIP) --build-constraint $(CONSTRAINTS) --requirement $(VENV)/tools.txt
+	  $(PIP) --requirement $(VENV)/tools.txt
 	@touch $@

@@ -17,15 +17,15 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import anyio
 
 import p2pledger
 from p2pledger import aio
 
-_Call: TypeAlias = tuple[str, dict[str, Any]]
-Costs: TypeAlias = dict[tuple[str, str], list[float]]
+type _Call = tuple[str, dict[str, Any]]
+type Costs = dict[tuple[str, str], list[float]]
 """Microseconds in each round, by measure and kind of call."""
 
 BOND, CASH, VENUE = "CND100000017@CSDC", "CNY@ICBC", "VENUE-A"

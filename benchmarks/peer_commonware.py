@@ -382,7 +382,7 @@ def parse_settings(text: str) -> dict[str, int]:
         is_typed = all(type(value) is type(SETTINGS.get(name)) and value >= 0 for name, value in settings.items())
         if is_typed and settings.get("leader", 0) < _VALIDATORS:
             return settings
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         pass
     raise argparse.ArgumentTypeError(f"expected a part of\n{json.dumps(SETTINGS, indent=2)}")
 

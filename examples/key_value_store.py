@@ -17,7 +17,7 @@ class Store:
     def apply(self, entry: Entry) -> bytes:
         try:
             command = json.loads(entry.data.decode())
-        except (ValueError, RecursionError):  # An exception would stop every replica.
+        except ValueError, RecursionError:  # An exception would stop every replica.
             command = None
         match command:
             case ["put", str(key), str(text)]:

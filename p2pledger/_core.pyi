@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import TracebackType
-from typing import Any, NoReturn, Self, TypeAlias, final
+from typing import Any, NoReturn, Self, final
 
 from p2pledger._reference import BranchInUse as BranchInUse
 from p2pledger._reference import Limits as Limits
@@ -13,7 +13,7 @@ from p2pledger._reference import StateReleased as StateReleased
 from p2pledger._reference import Verdict as Verdict
 from p2pledger._reference.evm import values as _evm
 
-_Buffer: TypeAlias = bytes | bytearray | memoryview
+type _Buffer = bytes | bytearray | memoryview
 
 def sha256_many(messages: Iterable[_Buffer]) -> bytes: ...
 def sha512_many(messages: Iterable[_Buffer]) -> bytes: ...

@@ -21,7 +21,7 @@ from decimal import Decimal
 from functools import partial, update_wrapper
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Self, Unpack
 
 from anyio.from_thread import BlockingPortal
 
@@ -29,11 +29,12 @@ from p2pledger import sync
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
 from p2pledger.client.api.code.application_results import ApplicationEvent
-from p2pledger.client.api.code.typed_calls import ApplicationT, create_proxy
+from p2pledger.client.api.code.typed_calls import create_proxy
 from p2pledger.client.api.features.events import Event
 from p2pledger.client.api.features.executions import Execution
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.outcomes import Outcome, ProgressUpdate
+from p2pledger.primitives.applications.interface import Application
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput
@@ -81,24 +82,18 @@ __all__ = [
     "write_opening",
 ]
 
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
-_Inner = TypeVar("_Inner")
-_Machine = TypeVar("_Machine", bound="StateMachine")
-_Opened = TypeVar("_Opened", bound=sync.Blocking[Any])
 
-
-class _Awaited(Generic[_Inner]):
+class _Awaited[Inner]:
     """Wraps a Trio object for asyncio, until ``async with`` ends, ``aclose`` is called or its parent is closed."""
 
-    blocking: sync.Blocking[_Inner]
+    blocking: sync.Blocking[Inner]
     """The blocking wrapper of this object, for use from threads."""
 
-    def __init__(self, blocking: sync.Blocking[_Inner]) -> None:
+    def __init__(self, blocking: sync.Blocking[Inner]) -> None:
         self.blocking = blocking
 
     @property
-    def inner(self) -> _Inner:
+    def inner(self) -> Inner:
         """The wrapped Trio object."""
         return self.blocking._inner  # Unlike ``inner``, it never blocks to reconnect.
 
@@ -114,12 +109,14 @@ class _Awaited(Generic[_Inner]):
         """Close this object without an ``async with`` block. Closing twice is harmless."""
         await self.__aexit__(None, None, None)
 
-    async def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+    async def run_trio[**P, T](
+        self, function: Callable[P, Awaitable[T]], /, *arguments: P.args, **named: P.kwargs
+    ) -> T:
         """Run a Trio function in this object's thread. If the function takes a ledger or a client, pass ``inner``."""
         return await _result(self.blocking._portal, partial(function, *arguments, **named))
 
 
-async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> _T:
+async def _result[T](portal: BlockingPortal, call: Callable[[], Awaitable[T]]) -> T:
     """Run a call in the portal's thread and await it. Outside asyncio, raise ``wrong_loop`` before it starts."""
     try:
         loop = asyncio.get_running_loop()
@@ -131,7 +128,7 @@ async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> 
     return await bridge_of(portal).call_from(loop, call)
 
 
-def _in_thread(work: Callable[[], _T]) -> Future[_T]:
+def _in_thread[T](work: Callable[[], T]) -> Future[T]:
     """Run ``work`` in a new thread that inherits the caller's context, including ``allow_stale``."""
     threads = ThreadPoolExecutor(1)
     future = threads.submit(copy_context().run, work)
@@ -144,7 +141,7 @@ async def _finished(closing: Callable[[], None]) -> None:
     await asyncio.shield(asyncio.wrap_future(_in_thread(closing)))
 
 
-async def _opened(opening: Callable[[], _Opened]) -> _Opened:
+async def _opened[Opened: sync.Blocking[Any]](opening: Callable[[], Opened]) -> Opened:
     """Run ``opening`` in a thread and return its result. If the wait is cancelled, close the result once it is open."""
     future = _in_thread(opening)
     try:
@@ -154,23 +151,23 @@ async def _opened(opening: Callable[[], _Opened]) -> _Opened:
         raise
 
 
-def _close(future: Future[_Opened]) -> None:
+def _close[Opened: sync.Blocking[Any]](future: Future[Opened]) -> None:
     if not future.cancelled() and future.exception() is None:
         future.result().close()
 
 
-class Stream(sync.Buffered[_T]):
+class Stream[T](sync.Buffered[T]):
     """A stream for ``async for``. One task reads it at a time, and a cancelled wait loses no item."""
 
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> _T:
+    async def __anext__(self) -> T:
         if len(self._unread) or await _result(self.portal, self._fill):
             return self._unread.popleft()
         raise StopAsyncIteration
 
-    async def page(self) -> list[_T]:
+    async def page(self) -> list[T]:
         """Wait for an item, and return all that have arrived. The list is empty at the end."""
         await _result(self.portal, self._fill)
         return self._rest()
@@ -180,13 +177,13 @@ class Stream(sync.Buffered[_T]):
         await _finished(self._close)
 
 
-def _to_async_context(
-    opening: Callable[_P, _Opened], wrap: Callable[[_Opened], _T]
-) -> Callable[_P, AbstractAsyncContextManager[_T]]:
+def _to_async_context[**P, Opened: sync.Blocking[Any], T](
+    opening: Callable[P, Opened], wrap: Callable[[Opened], T]
+) -> Callable[P, AbstractAsyncContextManager[T]]:
     """Turn a blocking ``opening`` function into an async context manager that does not block the event loop."""
 
     @asynccontextmanager
-    async def connect(*arguments: _P.args, **named: _P.kwargs) -> AsyncIterator[_T]:
+    async def connect(*arguments: P.args, **named: P.kwargs) -> AsyncIterator[T]:
         blocking = await _opened(partial(opening, *arguments, **named))
         try:
             yield wrap(blocking)
@@ -234,7 +231,7 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
         """An object with a method for each market operation: ``await ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
-    def app(
+    def app[ApplicationT: Application](
         self,
         kind: type[ApplicationT],
         /,
@@ -414,10 +411,10 @@ def run_node(
     return embedded.run_in_asyncio(host, sync.Ledger.opened, Ledger)
 
 
-class Replica(_Awaited["replica.Replica[_Machine]"], Generic[_Machine]):
+class Replica[Machine: StateMachine](_Awaited["replica.Replica[Machine]"]):
     """A ``replication.Replica`` for any task and loop. Its machine runs in the ledger's thread, so reads copy."""
 
-    blocking: sync.Replica[_Machine]
+    blocking: sync.Replica[Machine]
 
     @property
     def position(self) -> int:
@@ -439,23 +436,23 @@ class Replica(_Awaited["replica.Replica[_Machine]"], Generic[_Machine]):
         """Append an entry, and return the result of ``apply``."""
         return await self.run_trio(self.inner.submit, data, once=once, pay=pay, timeout_s=timeout_s)
 
-    async def query(
+    async def query[T](
         self,
-        select: Callable[[_Machine], _T],
+        select: Callable[[Machine], T],
         *,
         linearizable: bool = False,
         min_position: int = 0,
         timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Call ``select`` with the machine between two entries, and return a copy of its result."""
         query = partial(self.inner.query, select, linearizable=linearizable, min_position=min_position)
         return await self.run_trio(query, timeout_s=timeout_s)
 
-    async def read(self, *, timeout_s: float = 60.0) -> _Machine:
+    async def read(self, *, timeout_s: float = 60.0) -> Machine:
         """Return a copy of the machine with every entry that was final before this call."""
         return await self.query(lambda machine: machine, linearizable=True, timeout_s=timeout_s)
 
-    async def wait_for(self, position: int, *, timeout_s: float = 60.0) -> _Machine:
+    async def wait_for(self, position: int, *, timeout_s: float = 60.0) -> Machine:
         """Return a copy of the machine once it has reached a position."""
         return await self.query(lambda machine: machine, min_position=position, timeout_s=timeout_s)
 
@@ -465,11 +462,11 @@ class Replica(_Awaited["replica.Replica[_Machine]"], Generic[_Machine]):
 
 
 @asynccontextmanager
-async def replicate(
-    ledger: Ledger, machine: _Machine, **options: Unpack[replica.Options]
-) -> AsyncIterator[Replica[_Machine]]:
+async def replicate[Machine: StateMachine](
+    ledger: Ledger, machine: Machine, **options: Unpack[replica.Options]
+) -> AsyncIterator[Replica[Machine]]:
     """``sync.replicate`` for ``async with`` in asyncio. A failure cancels no task: calls and closing raise it."""
     if not isinstance(ledger, Ledger):
         raise InvalidInput("aio.replicate needs a ledger of p2pledger.aio", code="usage")
-    async with Replica[_Machine](await _opened(lambda: sync.replicate(ledger.blocking, machine, **options))) as running:
+    async with Replica[Machine](await _opened(lambda: sync.replicate(ledger.blocking, machine, **options))) as running:
         yield running

@@ -14,14 +14,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Diverged, EntriesPruned, Entry, MachineFailed, ReplicaStopped
 from p2pledger.client.replica.hosting import host_in_asyncio
 from p2pledger.client.replica.link import Payment, resolve_verified_account
-from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, ReplicaStatus, Settings, open_replica
+from p2pledger.client.replica.replica import LoopBridge, Replica, ReplicaStatus, Settings, open_replica
 from p2pledger.client.replica.state import Disagreement, StateMachine
 from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.primitives.errors import InvalidInput
@@ -45,10 +45,8 @@ __all__ = [
     "replicate",
 ]
 
-_T = TypeVar("_T")
 
-
-def replicate(
+def replicate[MachineT: StateMachine](
     ledger: Ledger | aio.Ledger,
     machine: MachineT,
     *,
@@ -115,7 +113,7 @@ async def account_id(ledger: Ledger | aio.Ledger, name: str) -> bytes:
 def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, LoopBridge]:
     if isinstance(ledger, Ledger):
 
-        def directly(call: Callable[[], Awaitable[_T]]) -> Awaitable[_T]:
+        def directly[T](call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
             ledger.client.check_loop()
             return call()
 

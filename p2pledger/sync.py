@@ -25,7 +25,7 @@ from decimal import Decimal
 from functools import partial, update_wrapper
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Protocol, Self, Unpack
 
 import trio
 from anyio.from_thread import BlockingPortal
@@ -34,12 +34,13 @@ from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
 from p2pledger.client.api.code.application_results import ApplicationEvent
-from p2pledger.client.api.code.typed_calls import ApplicationT, create_proxy
+from p2pledger.client.api.code.typed_calls import create_proxy
 from p2pledger.client.api.features.events import Event
 from p2pledger.client.api.features.events import Stream as EventStream
 from p2pledger.client.api.features.executions import Execution
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.outcomes import Outcome, ProgressUpdate
+from p2pledger.primitives.applications.interface import Application
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.deferred import defer
@@ -100,23 +101,18 @@ __all__ = [
     "write_opening",
 ]
 
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
-_Inner = TypeVar("_Inner")
-_Machine = TypeVar("_Machine", bound="StateMachine")
-_Wrapper = TypeVar("_Wrapper", bound="Blocking[Any]")
 _reconnect_locks: dict[int, threading.RLock] = {}
 """A lock for each process id, since a child may inherit its parent's in the locked state."""
 
 
-class Blocking(Generic[_Inner]):
+class Blocking[Inner]:
     """A Trio object that runs in its own thread until the end of a ``with`` block, ``close`` or the process.
 
     One that is part of another, such as ``ledger.client``, shares its thread and is closed with it.
     """
 
     _portal: BlockingPortal
-    _inner: _Inner
+    _inner: Inner
     _opened: ExitStack | None = None
     _reconnect: Callable[[Any], object] | None = None
     """Gives the object a thread and a connection of its own in a forked child. None if that is not possible."""
@@ -134,13 +130,13 @@ class Blocking(Generic[_Inner]):
         self._portal = portal
 
     @property
-    def inner(self) -> _Inner:
+    def inner(self) -> Inner:
         """The wrapped Trio object."""
         self._reconnect_if_forked()
         return self._inner
 
     @inner.setter
-    def inner(self, inner: _Inner) -> None:
+    def inner(self, inner: Inner) -> None:
         self._inner = inner
 
     def _reconnect_if_forked(self) -> None:
@@ -149,7 +145,7 @@ class Blocking(Generic[_Inner]):
                 if is_inherited(self._portal):
                     self._reconnect(self)
 
-    def _open(self, opening: AbstractAsyncContextManager[_Inner]) -> Self:
+    def _open(self, opening: AbstractAsyncContextManager[Inner]) -> Self:
         with ExitStack() as opened:
             portal = start_portal(opened)
             self._inner = opened.enter_context(portal.wrap_async_context_manager(opening))
@@ -157,7 +153,7 @@ class Blocking(Generic[_Inner]):
         atexit.register(self.close)
         return self
 
-    def _connect(self, opening: Callable[[], AbstractAsyncContextManager[_Inner]]) -> Self:
+    def _connect(self, opening: Callable[[], AbstractAsyncContextManager[Inner]]) -> Self:
         """Open a connection, which a forked child opens again at its first use."""
 
         def reconnect(wrapper: Self) -> None:
@@ -171,10 +167,10 @@ class Blocking(Generic[_Inner]):
     def _clients(self) -> list[low.Client]:
         return []
 
-    def _view(self, kind: type[_Wrapper], select: Callable[[_Inner], object]) -> _Wrapper:
+    def _view[Wrapper: Blocking[Any]](self, kind: type[Wrapper], select: Callable[[Inner], object]) -> Wrapper:
         """Wrap an attribute of the Trio object. In a forked child it follows this object to its new connection."""
 
-        def reconnect(view: _Wrapper) -> None:
+        def reconnect(view: Wrapper) -> None:
             view.inner, view.portal = select(self.inner), self.portal
 
         view = kind._part(self._portal, select(self._inner))
@@ -182,7 +178,7 @@ class Blocking(Generic[_Inner]):
         return view
 
     @classmethod
-    def _part(cls, portal: BlockingPortal, inner: _Inner, close: Callable[[], object] | None = None) -> Self:
+    def _part(cls, portal: BlockingPortal, inner: Inner, close: Callable[[], object] | None = None) -> Self:
         """Wrap a Trio object that shares this one's thread. If it needs closing, ``close`` runs in that thread."""
         part = cls.__new__(cls)
         part.portal, part.inner = portal, inner
@@ -210,12 +206,12 @@ class Blocking(Generic[_Inner]):
         """Close this object without a ``with`` block, as in a notebook. Closing twice is harmless."""
         self.__exit__(None, None, None)
 
-    def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+    def run_trio[**P, T](self, function: Callable[P, Awaitable[T]], /, *arguments: P.args, **named: P.kwargs) -> T:
         """Run a Trio function in this object's thread. If the function takes a ledger or a client, pass ``inner``."""
         return bridge_of(self.portal).call(partial(function, *arguments, **named))
 
 
-def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future[_T]:
+def started[T](portal: BlockingPortal, call: Callable[[], Awaitable[T]]) -> Future[T]:
     """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended, or ends."""
     return bridge_of(portal).start(call)
 
@@ -228,18 +224,18 @@ def _close_in(portal: BlockingPortal, close: Callable[[], object]) -> None:
     closing.result()
 
 
-class Paged(Protocol[_T]):
-    async def page(self) -> list[_T]: ...
+class Paged[T](Protocol):
+    async def page(self) -> list[T]: ...
 
     def close(self) -> None: ...
 
 
-class Buffered(Generic[_T]):
+class Buffered[T]:
     """A Trio stream whose pages are kept in Trio's thread, so that an interrupted reader loses none."""
 
-    def __init__(self, portal: BlockingPortal, inner: Paged[_T]) -> None:
+    def __init__(self, portal: BlockingPortal, inner: Paged[T]) -> None:
         self.portal, self.inner = portal, inner
-        self._unread: deque[_T] = deque()
+        self._unread: deque[T] = deque()
         self._filling = trio.Lock()
 
     @property
@@ -258,25 +254,25 @@ class Buffered(Generic[_T]):
             self._unread.extend(page := await self.inner.page())
             return bool(page)
 
-    def _rest(self) -> list[_T]:
+    def _rest(self) -> list[T]:
         return [self._unread.popleft() for _ in range(len(self._unread))]
 
     def _close(self) -> None:
         _close_in(self.portal, self.inner.close)
 
 
-class Stream(Buffered[_T]):
+class Stream[T](Buffered[T]):
     """An iterator that blocks until the next item. One thread reads it at a time."""
 
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> _T:
+    def __next__(self) -> T:
         if len(self._unread) or bridge_of(self.portal).call(self._fill):
             return self._unread.popleft()
         raise StopIteration
 
-    def page(self) -> list[_T]:
+    def page(self) -> list[T]:
         """Wait for an item, and return all that have arrived. The list is empty at the end."""
         bridge_of(self.portal).call(self._fill)
         return self._rest()
@@ -286,12 +282,12 @@ class Stream(Buffered[_T]):
         self._close()
 
 
-def _opens(
-    opening: Callable[_P, AbstractAsyncContextManager[Any]], kind: Callable[[], type[_Wrapper]]
-) -> Callable[_P, _Wrapper]:
+def _opens[**P, Wrapper: Blocking[Any]](
+    opening: Callable[P, AbstractAsyncContextManager[Any]], kind: Callable[[], type[Wrapper]]
+) -> Callable[P, Wrapper]:
     """Return a blocking version of ``opening``, which returns an open instance of ``kind()`` with its own thread."""
 
-    def connect(*arguments: _P.args, **named: _P.kwargs) -> _Wrapper:
+    def connect(*arguments: P.args, **named: P.kwargs) -> Wrapper:
         reusable: Any = {name: list(value) if isinstance(value, Iterator) else value for name, value in named.items()}
         return object.__new__(kind())._connect(partial(opening, *arguments, **reusable))
 
@@ -350,7 +346,7 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
         """An object with a method for each market operation: ``ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
-    def app(
+    def app[ApplicationT: Application](
         self,
         kind: type[ApplicationT],
         /,
@@ -424,11 +420,11 @@ def write_opening(
     return client.run_trio(disclosing.write_opening, client.inner, transaction, keypairs, with_change=with_change)
 
 
-def like_cluster(kind: type[_T]) -> type[_T]:
+def like_cluster[T](kind: type[T]) -> type[T]:
     """Give a class's constructor the signature of ``p2pledger.Cluster``, which is imported on first use."""
     own = kind.__init__
 
-    def constructor(_: type[_T]) -> object:
+    def constructor(_: type[T]) -> object:
         with bulk_import():
             from p2pledger.cluster import local
 
@@ -570,11 +566,11 @@ def run_node(
     return embedded.BlockingNode(node, Ledger.opened)
 
 
-class Replica(Blocking["replica.Replica[_Machine]"], Generic[_Machine]):
+class Replica[Machine: StateMachine](Blocking["replica.Replica[Machine]"]):
     """A blocking ``replication.Replica`` for any thread. Its machine runs in the ledger's thread, so reads copy."""
 
     @property
-    def machine(self) -> _Machine:
+    def machine(self) -> Machine:
         """A copy of the whole local state. ``query`` copies only a part."""
         return self.wait_for(0)
 
@@ -598,23 +594,23 @@ class Replica(Blocking["replica.Replica[_Machine]"], Generic[_Machine]):
         """Append an entry, and return the result of ``apply``."""
         return self.run_trio(self.inner.submit, data, once=once, pay=pay, timeout_s=timeout_s)
 
-    def query(
+    def query[T](
         self,
-        select: Callable[[_Machine], _T],
+        select: Callable[[Machine], T],
         *,
         linearizable: bool = False,
         min_position: int = 0,
         timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Call ``select`` with the machine between two entries, and return a copy of its result."""
         query = partial(self.inner.query, select, linearizable=linearizable, min_position=min_position)
         return self.run_trio(query, timeout_s=timeout_s)
 
-    def read(self, *, timeout_s: float = 60.0) -> _Machine:
+    def read(self, *, timeout_s: float = 60.0) -> Machine:
         """Return a copy of the machine with every entry that was final before this call."""
         return self.query(lambda machine: machine, linearizable=True, timeout_s=timeout_s)
 
-    def wait_for(self, position: int, *, timeout_s: float = 60.0) -> _Machine:
+    def wait_for(self, position: int, *, timeout_s: float = 60.0) -> Machine:
         """Return a copy of the machine once it has reached a position."""
         return self.query(lambda machine: machine, min_position=position, timeout_s=timeout_s)
 
@@ -623,7 +619,9 @@ class Replica(Blocking["replica.Replica[_Machine]"], Generic[_Machine]):
         return self.query(lambda _: self.inner.export())
 
 
-def replicate(ledger: Ledger, machine: _Machine, **options: Unpack[replica.Options]) -> Replica[_Machine]:
+def replicate[Machine: StateMachine](
+    ledger: Ledger, machine: Machine, **options: Unpack[replica.Options]
+) -> Replica[Machine]:
     """The blocking ``replication.replicate``, with the same arguments. Use it in ``with``, or call ``close``.
 
     If the replica fails, its calls raise the error, and so does closing it.
@@ -634,12 +632,12 @@ def replicate(ledger: Ledger, machine: _Machine, **options: Unpack[replica.Optio
         raise InvalidInput("sync.replicate needs a ledger of p2pledger.sync", code="usage")
     portal, inner = ledger.portal, ledger.inner
     opening = replica.open_replica(inner, hosting.closing_bridge(inner), machine, replica.Settings(**options))
-    host: hosting.ReplicaHost[_Machine] = ledger.run_trio(as_task(hosting.ReplicaHost, opening))
+    host: hosting.ReplicaHost[Machine] = ledger.run_trio(as_task(hosting.ReplicaHost, opening))
     with ExitStack() as opened:
         started(portal, host.run)
         opened.push(lambda kind, *_: None if kind else host.raise_failure())
         stop = opened.callback(partial(_close_in, portal, host.stop))
         opened.callback(atexit.unregister, atexit.register(stop))  # At exit, a failure has already been logged.
-        running = Replica[_Machine]._part(portal, ledger.run_trio(host.wait_started))
+        running = Replica[Machine]._part(portal, ledger.run_trio(host.wait_started))
         running._opened = opened.pop_all()
     return running

@@ -141,7 +141,7 @@ def is_possible():
     """Return whether this system has process descriptors (Linux 5.3)."""
     try:
         os.close(os.pidfd_open(os.getpid()))
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return False
     return True
 

@@ -4,13 +4,10 @@ The long variant of another test is marked ``full_size``. It runs at full size, 
 """
 
 import os
-from typing import TypeVar
-
-T = TypeVar("T")
 
 FULL_SIZE = os.environ.get("P2PLEDGER_FULL_SIZE", "0") not in ("", "0")
 
 
-def sized(short: T, *, full: T) -> T:
+def sized[T](short: T, *, full: T) -> T:
     """Return the size that this run uses."""
     return full if FULL_SIZE else short

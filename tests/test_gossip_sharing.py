@@ -24,7 +24,7 @@ class Line:
                 await await_until(lambda: self.is_open or not is_metered)
                 self.carried_bytes += len(data) * is_metered
                 await sink.send_all(data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         await sink.aclose()
 

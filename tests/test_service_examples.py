@@ -74,7 +74,7 @@ def put(port, invoice, amount, failures):
             if status != 503:
                 return status, answer
             failures[answer["code"]] += 1
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             failures["no response"] += 1
         time.sleep(0.1)
     raise AssertionError(f"invoice {invoice} has no outcome: {failures}")

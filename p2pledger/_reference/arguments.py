@@ -30,7 +30,7 @@ def as_matrix(values: object, name: str) -> memoryview | None:
     """Return a view of an array of two or more dimensions, or None for anything else."""
     try:
         dimensions = memoryview(values).ndim  # type: ignore[arg-type]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return as_view(values, name) if dimensions > 1 else None
 

@@ -52,7 +52,9 @@ def has_shape(value: Any, shape: Shape) -> bool:
         case ("bytes", least, most):
             return type(value) is bytes and bool(least <= len(value) <= most)
         case ("record", *fields):
-            return type(value) is tuple and len(value) == len(fields) and all(map(has_shape, value, fields))
+            return (
+                type(value) is tuple and len(value) == len(fields) and all(map(has_shape, value, fields, strict=False))
+            )
         case ("list", least, most, ascending, item):
             return (
                 type(value) is tuple

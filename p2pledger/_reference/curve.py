@@ -7,13 +7,12 @@ complete, so that small-order points need no special case. Points to be added ar
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TypeAlias
 
 P = 2**255 - 19
 D = -121665 * pow(121666, -1, P) % P
 SQRT_MINUS_ONE = pow(2, (P - 1) // 4, P)
 
-Point: TypeAlias = tuple[int, int, int, int]
+type Point = tuple[int, int, int, int]
 IDENTITY: Point = (0, 1, 1, 0)
 
 

@@ -37,7 +37,7 @@ def check_trades(
             bound, most = _bound(*requested, by_firm)
             if most and (permitted := _permitted(*requested)) < most:
                 bound, most = _RESTRICTED, permitted
-        except (MalformedBytes, ValueError):
+        except MalformedBytes, ValueError:
             raise ValueError("the rows of the market cannot be read") from None
         verdicts.append(_OK if most and int.from_bytes(amounts[8 * i : 8 * i + 8], "big") <= most else bound)
         available += most.to_bytes(8, "big")

@@ -174,7 +174,7 @@ def verify_proofs(proofs: Iterable[tuple[int, Buffer]]) -> bytes:
 
     Unlike the crate, this refuses bit lengths other than four times 32, and a second key that is the identity.
     """
-    return bytes(map(_verify, *as_proofs(proofs)))
+    return bytes(map(_verify, *as_proofs(proofs), strict=False))
 
 
 def prove_inner_product(transcript: Transcript, w: Buffer, y: Buffer, left: Buffer, right: Buffer) -> bytes:

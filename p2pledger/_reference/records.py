@@ -18,14 +18,14 @@ from heapq import merge
 from itertools import groupby, islice, takewhile
 from operator import itemgetter
 from struct import Struct, unpack
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger._reference.scan import Columns
 from p2pledger._reference.state import Version
 from p2pledger._reference.trade_records import STORED
 from p2pledger._reference.trade_rows import TRADE_TABLES
 
-Record: TypeAlias = tuple[bytes, int, bytes | None]
+type Record = tuple[bytes, int, bytes | None]
 """A key, a height, and a value or None for a deletion."""
 
 ALL_VERSIONS, NEWEST_VERSIONS, CURRENT_ROWS = range(3)

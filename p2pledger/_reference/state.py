@@ -39,7 +39,7 @@ from p2pledger._reference.values import (
 )
 
 
-def empty_state(key_widths: Mapping[int, int]) -> "Version":
+def empty_state(key_widths: Mapping[int, int]) -> Version:
     """Return a state without rows. ``key_widths`` maps each table (0 to 63) to its key width in bytes (1 to 128)."""
     widths = [0] * TABLES
     for table, width in key_widths.items():
@@ -79,7 +79,7 @@ def _has_any(tables: Tables, table: int, keys: Iterable[bytes]) -> bool:
     return any(tables.get(*tables.check_key(number, key)) is not None for key in keys)
 
 
-def _as_version(since: object) -> "Version":
+def _as_version(since: object) -> Version:
     if not isinstance(since, Version):
         raise TypeError(f"since must be a Version, not {type(since).__name__}")
     return since
@@ -156,7 +156,7 @@ class Version:
         return check_trades(self._tables(), now_ms, asker, who, what, as_width(amounts, 8 * count, "amounts"), by_firm)
 
     def changes(
-        self, since: "Version", table: int, after: bytes | None = None, limit: int = 1000
+        self, since: Version, table: int, after: bytes | None = None, limit: int = 1000
     ) -> list[tuple[bytes, bytes | None, bytes | None]]:
         """Return up to `limit` rows in which a table differs from `since`, as (key, old value, new value).
 
@@ -177,7 +177,7 @@ class Version:
             found = differences(before.rest(number, after=cursor), tables.rest(number, after=cursor))
         return list(itertools.islice(found, as_limit(limit)))
 
-    def changed_tables(self, since: "Version") -> list[int]:
+    def changed_tables(self, since: Version) -> list[int]:
         """Return the numbers of the tables that differ from those of `since`, ascending.
 
         Once there are records of trades, the three tables of instructions are listed together.
@@ -209,7 +209,7 @@ class Version:
             rows.append((key, value))
         return (encode_value((number, rows)), rows[-1][0]) if rows else None
 
-    def branch(self) -> "Branch":
+    def branch(self) -> Branch:
         """Return a new branch that starts with this state."""
         tables = self._tables()
         return Branch(Tables(tables.widths, list(tables.tops), list(tables.counts)))
@@ -289,7 +289,7 @@ class Branch:
             chunk = as_bytes(data, "data")
             try:
                 number, rows = decode_value(chunk)
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 raise malformed from None
             width = tables.widths[number] if type(number) is int and number < TABLES else 0
             row_shape = ("record", ("bytes", width, width), ("bytes", 0, VALUE_SIZE_MAX))

@@ -9,7 +9,6 @@ somebody asks and kept in the node.
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import TypeAlias
 
 from p2pledger._reference.arguments import as_bytes, as_index, as_width, flatten_proof
 from p2pledger._reference.hashing import sha256
@@ -37,7 +36,7 @@ class _Fork:
 
     __slots__ = ("bit", "digest", "left", "right")
 
-    def __init__(self, bit: int, left: "Node", right: "Node") -> None:
+    def __init__(self, bit: int, left: Node, right: Node) -> None:
         self.bit = bit
         self.left = left
         self.right = right
@@ -62,7 +61,7 @@ class _Fork:
         return self.digest
 
 
-Node: TypeAlias = _Leaf | _Fork
+type Node = _Leaf | _Fork
 
 
 def _fork_hash(bit: int, left: bytes, right: bytes) -> bytes:

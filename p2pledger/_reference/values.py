@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from enum import IntEnum
 from operator import index
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
-Buffer: TypeAlias = bytes | bytearray | memoryview
+type Buffer = bytes | bytearray | memoryview
 
 TABLES = 64
 KEY_WIDTH_MAX = 128
@@ -42,7 +42,7 @@ class MalformedBytes(ValueError):
         self.code = code
         self.offset = offset
 
-    def __reduce__(self) -> tuple[type["MalformedBytes"], tuple[str, int]]:
+    def __reduce__(self) -> tuple[type[MalformedBytes], tuple[str, int]]:
         return MalformedBytes, (self.code, self.offset)
 
 

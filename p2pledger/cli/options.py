@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import fields
 from functools import cache, wraps
 from pathlib import Path
-from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
 import typer
 
@@ -96,8 +96,6 @@ KeyOption = Annotated[
 
 DEFAULT_DIRECTORY = Path("p2pledger-cluster")
 
-_Result = TypeVar("_Result")
-
 
 @dataclass(frozen=True, slots=True)
 class Target:
@@ -119,7 +117,7 @@ class Only:
         self.names = names
 
 
-def with_groups_expanded(function: Callable[..., _Result]) -> Callable[..., _Result]:
+def with_groups_expanded[Result](function: Callable[..., Result]) -> Callable[..., Result]:
     """Return the function with each group's options in place of its parameter, for Typer and for Python callers."""
     try:
         declared = inspect.signature(function, eval_str=True)
@@ -142,7 +140,7 @@ def with_groups_expanded(function: Callable[..., _Result]) -> Callable[..., _Res
     signature = declared.replace(parameters=[each.replace(kind=each.POSITIONAL_OR_KEYWORD) for each in flat])
 
     @wraps(function)
-    def run(*args: Any, **kwargs: Any) -> _Result:
+    def run(*args: Any, **kwargs: Any) -> Result:
         given = signature.bind(*args, **kwargs).arguments
         values = {
             parameter: group(**{name: given.pop(name) for name in names if name in given})
@@ -153,7 +151,7 @@ def with_groups_expanded(function: Callable[..., _Result]) -> Callable[..., _Res
     return with_signature(run, signature)
 
 
-def with_signature(function: Callable[..., _Result], signature: inspect.Signature) -> Callable[..., _Result]:
+def with_signature[Result](function: Callable[..., Result], signature: inspect.Signature) -> Callable[..., Result]:
     """Make Typer see this signature, whose annotations must be evaluated, and return the function."""
     function.__signature__ = signature  # type: ignore[attr-defined]
     function.__annotations__ = {name: each.annotation for name, each in signature.parameters.items()}

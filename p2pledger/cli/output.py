@@ -18,7 +18,7 @@ from contextvars import ContextVar
 from decimal import Decimal
 from functools import wraps
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NoReturn, TextIO, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TextIO
 
 from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
@@ -32,9 +32,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import ShortLine
 
 
-Result = TypeVar("Result")
-Line = TypeVar("Line")
-Column: TypeAlias = tuple[str, Callable[[Line], object]]
+type Column[Line] = tuple[str, Callable[[Line], object]]
 """A title, and the function that gives the cell of a line. The title begins with ``+`` if only CSV has the column, or
 with ``-`` if only the table has it, and then with ``>`` for numbers. A table leaves a title in parentheses blank."""
 _NUMBER = re.compile(r"[+-]?[0-9][0-9,]*(\.[0-9]+)?")
@@ -181,7 +179,7 @@ def text_width(text: str) -> int:
     return cell_len(text)
 
 
-def listing(lines: Iterable[Line], *columns: Column[Line], format_table: Callable[..., str] = table) -> str:
+def listing[Line](lines: Iterable[Line], *columns: Column[Line], format_table: Callable[..., str] = table) -> str:
     """Return a plain table of ``lines``."""
     columns = tuple((re.sub(r"^-|\(.*\)$", "", title), cell) for title, cell in columns if title[:1] != "+")
     titles = [title.removeprefix(">") for title, _ in columns]
@@ -189,7 +187,7 @@ def listing(lines: Iterable[Line], *columns: Column[Line], format_table: Callabl
     return format_table(titles, rows, right=[title[1:] for title, _ in columns if title.startswith(">")])
 
 
-def print_list(lines: Iterable[Line], *columns: Column[Line], is_quiet: bool = False) -> None:
+def print_list[Line](lines: Iterable[Line], *columns: Column[Line], is_quiet: bool = False) -> None:
     """Print the list of a ``list_command``: as a table, or with ``--csv`` as CSV. ``is_quiet`` omits an empty table."""
     if not wants_csv():
         if (lines := list(lines)) or not is_quiet:
@@ -259,7 +257,7 @@ def list_command(function: Callable[..., None]) -> Callable[..., None]:
     return command(with_signature(run, signature.replace(parameters=[*signature.parameters.values(), option])))
 
 
-def command(function: Callable[..., Result]) -> Callable[..., Result]:
+def command[Result](function: Callable[..., Result]) -> Callable[..., Result]:
     """Wrap a command: its groups of options are expanded, and an error becomes a message and an exit code."""
     function = with_groups_expanded(function)
 

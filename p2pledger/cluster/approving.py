@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from p2pledger.client.access.consortium import Consortium, load_node_key
 from p2pledger.client.access.institution import stored_nodes
@@ -19,10 +19,7 @@ class _Proposal(Protocol):
     def save(self, path: Path) -> None: ...
 
 
-ProposalT = TypeVar("ProposalT", bound=_Proposal)
-
-
-def approve(proposal: ProposalT, file: Path, validator: str, directory: Path) -> ProposalT:
+def approve[ProposalT: _Proposal](proposal: ProposalT, file: Path, validator: str, directory: Path) -> ProposalT:
     """Add a validator's approval to a proposal file, and return the proposal.
 
     Raises InvalidInput for an unknown node, or for another network's proposal.

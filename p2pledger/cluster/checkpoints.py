@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -34,7 +34,6 @@ from p2pledger.engine.server.running import ChainStatus
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
-_T = TypeVar("_T")
 _REST_S: Final = 60.0
 """The time limit for the nodes to become idle."""
 _POLL_S: Final = 0.005
@@ -211,9 +210,9 @@ async def _close(node: Node) -> None:
         await node.kill()
 
 
-async def _of_all(nodes: Iterable[Node], query: Callable[[Node], Awaitable[_T]]) -> list[_T]:
+async def _of_all[T](nodes: Iterable[Node], query: Callable[[Node], Awaitable[T]]) -> list[T]:
     """Ask all nodes concurrently, and return their answers. Raise the first NodeFailed after all have finished."""
-    found: list[_T] = []
+    found: list[T] = []
     failures: list[NodeFailed] = []
 
     async def report(node: Node) -> None:

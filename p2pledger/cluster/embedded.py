@@ -9,7 +9,7 @@ from concurrent import futures
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, asynccontextmanager, suppress
 from contextvars import copy_context
 from pathlib import Path
-from typing import Any, Generic, Self, TypeAlias, TypeVar
+from typing import Any, Self
 
 import trio
 
@@ -21,18 +21,16 @@ from p2pledger.engine.rpc.health import Health
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
 
-_LedgerT = TypeVar("_LedgerT")
-_BlockingT = TypeVar("_BlockingT")
-_OpenLedger: TypeAlias = Callable[[AbstractAsyncContextManager[Ledger]], AbstractContextManager[_LedgerT]]
+type _OpenLedger[LedgerT] = Callable[[AbstractAsyncContextManager[Ledger]], AbstractContextManager[LedgerT]]
 
 
-class _Handle(Generic[_LedgerT]):
-    def __init__(self, node: HostedNode, ledger: _LedgerT) -> None:
+class _Handle[LedgerT]:
+    def __init__(self, node: HostedNode, ledger: LedgerT) -> None:
         self._node = node
         self._ledger = ledger
 
     @property
-    def ledger(self) -> _LedgerT:
+    def ledger(self) -> LedgerT:
         """A ``Ledger`` that is connected to this node and signs with the keys in its directory."""
         return self._ledger
 
@@ -52,14 +50,14 @@ class _Handle(Generic[_LedgerT]):
         return self._node.genesis
 
 
-class Node(_Handle[_LedgerT]):
+class Node[LedgerT](_Handle[LedgerT]):
     """A node that runs in this process, as ``run_node`` yields it under Trio or asyncio.
 
     The type parameter is the type of its ``ledger``.
     """
 
     def __init__(
-        self, node: HostedNode, ledger: _LedgerT, wait: Callable[[futures.Future[Any]], Awaitable[None]]
+        self, node: HostedNode, ledger: LedgerT, wait: Callable[[futures.Future[Any]], Awaitable[None]]
     ) -> None:
         super().__init__(node, ledger)
         self._wait = wait
@@ -70,10 +68,10 @@ class Node(_Handle[_LedgerT]):
         return answer.result()
 
 
-class BlockingNode(_Handle[_LedgerT]):
+class BlockingNode[LedgerT](_Handle[LedgerT]):
     """A node that runs in this process, from ``sync.run_node``, until the end of its ``with`` block or ``close``."""
 
-    def __init__(self, node: HostedNode, open_ledger: _OpenLedger[_LedgerT]) -> None:
+    def __init__(self, node: HostedNode, open_ledger: _OpenLedger[LedgerT]) -> None:
         with ExitStack() as opened:
             opened.callback(node.join)
             opened.callback(node.stop)
@@ -141,9 +139,9 @@ async def run_node(
 
 
 @asynccontextmanager
-async def run_in_asyncio(
-    host: Callable[[], HostedNode], open_ledger: _OpenLedger[_BlockingT], awaited: Callable[[_BlockingT], _LedgerT]
-) -> AsyncIterator[Node[_LedgerT]]:
+async def run_in_asyncio[BlockingT, LedgerT](
+    host: Callable[[], HostedNode], open_ledger: _OpenLedger[BlockingT], awaited: Callable[[BlockingT], LedgerT]
+) -> AsyncIterator[Node[LedgerT]]:
     """Run a node in this process for an ``async with`` block under asyncio, and yield its handle.
 
     Worker threads open and close the blocking node. ``awaited`` wraps its blocking ledger in an asyncio one.

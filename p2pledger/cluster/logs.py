@@ -200,6 +200,6 @@ class _NodeLog:
             values = dict(parse_json(line))
             level, event = str(values.pop("level")), str(values.pop("event"))
             self._time_ms = round(datetime.fromisoformat(values.pop("time")).timestamp() * 1_000)
-        except (KeyError, TypeError, ValueError, OverflowError):
+        except KeyError, TypeError, ValueError, OverflowError:
             level, event, values = "warning", "unreadable", {"text": line}
         return LogEntry(self._name, self._time_ms, level, event, values, line)

@@ -43,7 +43,7 @@ def last_error_in(log: Path) -> str:
         try:
             values = parse_json(line)
             level, event = values["level"], values["event"]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             continue  # cut at the beginning of the tail, or by a full disk
         if event == "starting":
             found = ""

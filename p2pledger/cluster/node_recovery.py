@@ -30,7 +30,7 @@ from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -100,9 +100,6 @@ _KEEPS_KEY_HINT: Final = (
 _MIN_FREE_BYTES: Final = 16 * 2**20
 """The room that a node needs to start."""
 _NO_OPTIONS: Final = SettingOptions()
-
-
-_T = TypeVar("_T")
 
 
 class _StillHeard(Exception):
@@ -365,12 +362,12 @@ async def claim_seat(
     return await _retry_while_heard(institution, claim, report, timeout_s)
 
 
-async def _retry_while_heard(
+async def _retry_while_heard[T](
     institution: Institution,
-    work: Callable[[Client, RemoteNetwork], Awaitable[_T]],
+    work: Callable[[Client, RemoteNetwork], Awaitable[T]],
     report: Callable[[str], None],
     timeout_s: float,
-) -> _T:
+) -> T:
     """Like ``_with_other_validators``, but give the seated key time to fall silent. Raises ``seat_in_use``."""
     silent_by_s = trio.current_time() + _SILENCE_S
     while True:
@@ -383,12 +380,12 @@ async def _retry_while_heard(
         await trio.sleep(_SILENCE_S / 5)
 
 
-async def _with_other_validators(
+async def _with_other_validators[T](
     institution: Institution,
-    work: Callable[[Client, RemoteNetwork], Awaitable[_T]],
+    work: Callable[[Client, RemoteNetwork], Awaitable[T]],
     report: Callable[[str], None],
     timeout_s: float,
-) -> _T:
+) -> T:
     """Run ``work`` in the member's session, and again after each loss of the connection. Raises ``no_quorum``."""
     if is_sole_validator(institution):
         raise _no_quorum_error("no other validator is known")
@@ -472,7 +469,7 @@ async def _takes_working_seat(
     member_key = remote.consortium.keypair(institution.card.name)
     try:
         await _require_silence(institution, member_key, contacts, sets)
-    except (_StillHeard, InvalidInput):
+    except _StillHeard, InvalidInput:
         if not retires_key:
             raise
         return True

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from hashlib import sha256
 from itertools import islice, permutations
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.primitives.chain.transactions import Define, Issue, Transaction
@@ -29,7 +29,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 if TYPE_CHECKING:  # A sandbox uses this file, and loads no client.
     from p2pledger.client.api.client import Client
 
-Holding: TypeAlias = int | str | Decimal
+type Holding = int | str | Decimal
 """Smallest units, or an amount such as "100.00", whose digits also give a new asset its decimals."""
 _MAX_DECIMALS: Final = 18
 _ISIN_CHARACTERS: Final = 12

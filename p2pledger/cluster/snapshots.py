@@ -29,7 +29,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.client.access.added_nodes import added_nodes, cluster_nodes, inactive_node_directory
 from p2pledger.client.access.consortium import load_genesis, node_directory
@@ -47,8 +47,6 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedge
 from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.parsers import parse_json
 from p2pledger.primitives.text.saved_text import parse_json_file
-
-_T = TypeVar("_T")
 
 _FOLDER: Final = "snapshots"
 _RESTORING: Final = "restoring"
@@ -326,7 +324,7 @@ def _refused(what: str, where: Path, error: OSError) -> P2PLedgerError:
     return P2PLedgerError(what, where=str(where), why=why, hint=hint, code="disk")
 
 
-def _for_each(do: Callable[[str], _T], nodes: Sequence[str]) -> list[_T]:
+def _for_each[T](do: Callable[[str], T], nodes: Sequence[str]) -> list[T]:
     """Run a job for all nodes concurrently, since it mostly waits for the disk."""
     with ThreadPoolExecutor(len(nodes)) as pool:
         return list(pool.map(do, nodes))

@@ -33,7 +33,7 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
                     requested = await read_line(stream)
                 answer, is_last = await _execute_request(cluster, requested, partial(_report_progress, stream))
                 await stream.send_all(json.dumps(answer).encode() + b"\n")
-            except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ValueError):
+            except trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ValueError:
                 return  # whoever asked is gone, or speaks something else
         if is_last:
             reason = "down"

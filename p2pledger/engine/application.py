@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 if TYPE_CHECKING:  # The package root imports this file, and must load nothing else.
     from pathlib import Path
@@ -30,10 +30,10 @@ if TYPE_CHECKING:  # The package root imports this file, and must load nothing e
     from p2pledger.primitives.errors import NodeStopped
     from p2pledger.primitives.responses.queries import Reply
 
-Log: TypeAlias = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
+type Log = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
 """Writes a line of the node's log: its level, its event and its fields."""
 
-StreamEntry: TypeAlias = tuple[Any, ...]
+type StreamEntry = tuple[Any, ...]
 """An entry of a stream. It begins with its transaction's number in the block, from 1, or 0 for a scheduled task."""
 
 
@@ -168,10 +168,7 @@ class Access(Protocol):
         """
 
 
-AccessT = TypeVar("AccessT", bound=Access)
-
-
-class Application(Protocol[AccessT]):
+class Application[AccessT: Access](Protocol):
     """The state machine that a network replicates. Workers call it too, so it must be safe in any thread."""
 
     # Blocks

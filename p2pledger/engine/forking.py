@@ -10,9 +10,8 @@ import os
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
-_T = TypeVar("_T")
 _actions: dict[int, tuple[weakref.ref[Any], Callable[[Any], object]]] = {}
 """The owners and their actions, by identity, since different owners may be equal."""
 
@@ -21,7 +20,7 @@ class _File(Protocol):
     def fileno(self) -> int: ...
 
 
-def after_fork(owner: _T, action: Callable[[_T], object]) -> None:
+def after_fork[T](owner: T, action: Callable[[T], object]) -> None:
     """Call ``action(owner)`` in every child that is forked while ``owner`` exists. An owner has one action."""
     key, forget = id(owner), _actions.pop
     _actions[key] = weakref.ref(owner, lambda _: forget(key, None)), action

@@ -523,7 +523,7 @@ def control_groups(root: Path, controller: str) -> Iterator[tuple[int, Path]]:
     """Yield the version and folder of each enclosing group. In a container only the topmost folder may exist."""
     try:
         lines = [line.split(":", 2) for line in (root / "proc/self/cgroup").read_text().splitlines()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
     for _, controllers, name in lines:
         if not controllers or controller in controllers.split(","):

@@ -10,7 +10,7 @@ from datetime import timedelta
 from decimal import Decimal
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from p2pledger import core
 from p2pledger.client.access.consortium import MemberPlan
@@ -39,7 +39,7 @@ from p2pledger.client.api.code.composed_calls import (
     with_only_value,
     with_signers,
 )
-from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
+from p2pledger.client.api.code.typed_calls import complete_call, create_proxy
 from p2pledger.client.api.outcomes import Outcome, Refused, created_record_id
 from p2pledger.client.api.preparing.field_values import normalise_value
 from p2pledger.cluster.opening import Holding, plan_holding, plan_members
@@ -71,7 +71,8 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.market.rule import Refused as RuleRefused
 from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
-from p2pledger.primitives.applications.calls import Call, ValueT
+from p2pledger.primitives.applications.calls import Call
+from p2pledger.primitives.applications.interface import Application
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.retired_rules import refuse_founding
@@ -102,7 +103,7 @@ _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000
 """The genesis time: Monday 2026-03-02, at midnight UTC."""
 _KEPT_STATES: Final = 1_000
-_SignedCalls: TypeAlias = Sequence[tuple[Call[Any], str | Keypair]]
+type _SignedCalls = Sequence[tuple[Call[Any], str | Keypair]]
 _ISSUE_BYTES: Final = 64
 _ENVELOPE_BYTES: Final = 256
 """Upper bounds in bytes: of an encoded ``Issue``, and of a single-signature transaction without its operations."""
@@ -299,7 +300,7 @@ class Sandbox(Chain):
         if self.time_ms < end_ms:
             self.execute(self.build(time_ms=end_ms))
 
-    def app(
+    def app[ApplicationT: Application](
         self,
         kind: type[ApplicationT],
         /,
@@ -312,7 +313,7 @@ class Sandbox(Chain):
         proxy: type[ApplicationT] = create_proxy(kind, self, is_async=False, by=by, at=at, pay=pay)
         return proxy
 
-    def call(
+    def call[ValueT = Any](
         self,
         method: str | Call[ValueT],
         /,
@@ -348,7 +349,7 @@ class Sandbox(Chain):
         values = self._view("application_results", self.height, outcome.id, 0, b"").values or (b"",)
         return CallResult(decode_values(list(map(decode_result, values)), calls), outcome)
 
-    def simulate_call(
+    def simulate_call[ValueT = Any](
         self,
         method: str | Call[ValueT],
         /,
@@ -399,7 +400,7 @@ class Sandbox(Chain):
     def _key_of(self, by: str | Keypair) -> Keypair:
         return self.keypair(by) if isinstance(by, str) else by
 
-    def query(
+    def query[ValueT = Any](
         self, method: str | Call[ValueT], /, *, by: str | Keypair = "", _at: int | None = None, **arguments: object
     ) -> QueryResult[ValueT]:
         """Return the result of one of the application's queries. It raises as ``Ledger.query`` does.

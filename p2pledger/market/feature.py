@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import asdict
 from enum import Enum, auto
 from types import MappingProxyType
-from typing import Any, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Literal, Protocol
 
-from p2pledger.engine.ledger.books import Books, Readable, Row, RowT
+from p2pledger.engine.ledger.books import Books, Readable, Row
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.reorganisations import Change
@@ -30,8 +30,6 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.schemas import Operation, SchemaFields
-
-_T = TypeVar("_T")
 
 
 class Handler(Protocol):
@@ -301,7 +299,7 @@ class Stage(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Follower(Generic[RowT]):
+class Follower[RowT: Row]:
     """A kind of row that holds quantities or prices of an asset, and so must follow its reorganisation.
 
     ``visit``   (books, block, change, key, row): called once for each row whose key or value contains the asset's 16
@@ -348,7 +346,7 @@ class NotApplicable:
     why: str
 
 
-Invariant: TypeAlias = Callable[[Readable], Iterable[object]]
+type Invariant = Callable[[Readable], Iterable[object]]
 """Yields one finding for each inconsistency in a state. It may read every row."""
 
 
@@ -413,7 +411,7 @@ class Catalogue:
         return None
 
 
-def _joined(declared: Iterable[tuple[_T, ...] | NotApplicable]) -> tuple[_T, ...]:
+def _joined[T](declared: Iterable[tuple[T, ...] | NotApplicable]) -> tuple[T, ...]:
     return tuple(item for items in declared if not isinstance(items, NotApplicable) for item in items)
 
 

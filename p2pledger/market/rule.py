@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -19,9 +19,6 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import MAX_RULE_BYTES, Reason, reason_message
 from p2pledger.primitives.schema.schemas import Operation
-
-OperationT = TypeVar("OperationT", bound=Operation, contravariant=True)
-
 
 MATCHES_PER_BLOCK: Final = 2_048
 
@@ -143,7 +140,7 @@ def truncate_rule_name(rule: str) -> str:
     return rule if len(data) <= MAX_RULE_BYTES else data[:MAX_RULE_BYTES].decode("utf-8", "ignore")
 
 
-class Rule(Protocol[OperationT]):
+class Rule[OperationT: Operation](Protocol):
     """The interface of an operation's rule: its required signers, and its effect."""
 
     def must_sign(self, books: Books, operation: OperationT, /) -> Iterator[bytes]: ...

@@ -9,23 +9,21 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 from functools import cache, update_wrapper
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from p2pledger import core
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
-
-def accelerate(name: str, *context: object) -> Callable[[_Function], _Function]:
+def accelerate[Function: Callable[..., Any]](name: str, *context: object) -> Callable[[Function], Function]:
     """Return a decorator that puts an accelerator of ``native/rows/accelerated.c`` in front of a function.
 
     ``context`` has the accelerator's constants. If one is None, the function stays as it is.
     """
 
-    def decorate(reference: _Function) -> _Function:
+    def decorate(reference: Function) -> Function:
         if not core.compiled or None in context:
             return reference
-        return cast(_Function, update_wrapper(core.Accelerated(name, reference, context), reference))
+        return cast(Function, update_wrapper(core.Accelerated(name, reference, context), reference))
 
     return decorate
 

@@ -29,7 +29,7 @@ def convert_buffer(value: Any) -> Any:
         return value
     try:
         view = memoryview(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return value
     return view.tobytes() if view.ndim == 1 and view.format.endswith(_BYTE_FORMATS) else value
 

@@ -10,10 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from decimal import ROUND_HALF_EVEN, Context, DivisionByZero, InvalidOperation, Overflow, localcontext
 from functools import wraps
-from typing import Final, ParamSpec, TypeVar
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
+from typing import Final
 
 
 def make_context(digits: int, rounding: str = ROUND_HALF_EVEN) -> Context:
@@ -36,11 +33,11 @@ QUOTIENT: Final = make_context(28)
 """The context of a quotient that may not terminate, and that a message may show."""
 
 
-def exactly(function: Callable[_P, _T]) -> Callable[_P, _T]:
+def exactly[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Run a function under ``EXACT``. It must not be a generator or a coroutine, whose body runs after the call."""
 
     @wraps(function)
-    def run_exactly(*given: _P.args, **named: _P.kwargs) -> _T:
+    def run_exactly(*given: P.args, **named: P.kwargs) -> T:
         with localcontext(EXACT):
             return function(*given, **named)
 

@@ -12,16 +12,14 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from p2pledger.primitives.accelerators import accelerate, layout_of
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
-
-def cache_per_class(function: _Function) -> _Function:
+def cache_per_class[Function: Callable[..., Any]](function: Function) -> Function:
     """Cache a function's result for each class. The type annotations of ``cache`` do not accept classes."""
-    return cast(_Function, cache(function))
+    return cast(Function, cache(function))
 
 
 def generate_constructor(

@@ -6,14 +6,13 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from enum import IntEnum
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final
 from unicodedata import normalize
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import ACCOUNT_TAG, KEY_ACCOUNT_TAG, OBJECT_TAG, STAKE_TAG, tagged_hash
 
-_T = TypeVar("_T")
 MAX_PARTY_NAME_BYTES: Final = 200
 _MAX_CACHED_ISINS: Final = 4_096
 _ASSET_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
@@ -126,12 +125,12 @@ class IndexedNames:
         raise NotImplementedError
 
 
-class NameTable(dict[str, _T], IndexedNames):
+class NameTable[T](dict[str, T], IndexedNames):
     """A dictionary by name, with an index that is built at the first search. Change it only by assigning items."""
 
     _by_normalised: dict[str, str] | None = None
 
-    def __setitem__(self, name: str, value: _T) -> None:
+    def __setitem__(self, name: str, value: T) -> None:
         super().__setitem__(name, value)
         if self._by_normalised is not None:
             self._by_normalised.setdefault(normalise_name(name), name)

@@ -42,13 +42,12 @@ START = """\
 # mypy: disable-error-code="empty-body"
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
-from typing import Any, Generic, TypeAlias, TypeVar, overload
+from typing import Any, overload
 
-_T = TypeVar("_T")
-_Number: TypeAlias = str | int | Decimal
-_Record: TypeAlias = str | Mapping[str, object] | Sequence[object]
+_Number = str | int | Decimal
+_Record = str | Mapping[str, object] | Sequence[object]
 
-class Operations(Generic[_T]):"""
+class Operations[T]:"""
 
 
 def type_of(field: Field) -> str:
@@ -80,7 +79,7 @@ def method_lines(name: str, kind: type[f.Operation], types: dict[str, str], opti
     return [
         f"    def {name}(",
         *[f"        {line}" for line in ("self, /, *,", *fields, 'once: str = "", timeout_s: float = 60.0,')],
-        "    ) -> _T:",
+        "    ) -> T:",
         *wrap(f'"""{summary}"""', 120, initial_indent=" " * 8, subsequent_indent=" " * 8, break_on_hyphens=False),
     ]
 
@@ -102,5 +101,5 @@ def operations_stub() -> str:
             lines += ["    @overload", *method_lines(name, kind, types, optional), "    @overload"]
             types.setdefault(given, "str")
         lines += method_lines(name, kind, types, {*optional, *implied.split()} - {given})
-        lines += [f"    def {name}(self, /, **fields: Any) -> _T: ..."] * bool(given)
+        lines += [f"    def {name}(self, /, **fields: Any) -> T: ..."] * bool(given)
     return "\n".join(lines) + "\n"

@@ -581,7 +581,7 @@ def market_part() -> Iterator[str]:
         overloads = get_overloads(SimpleNamespace(__module__=Operations.__module__, __qualname__=f"Operations.{name}"))
         signature = "\n".join(f"async {signature_text(name, each)}" for each in overloads or [method])
         link = f"{kind.command.summary} Fields and refusals: [{name}](../{place_of(kind)})."
-        yield from definition(f"## market.{name}", signature.replace("~_T", "Outcome"), link)
+        yield from definition(f"## market.{name}", signature.replace("-> T", "-> Outcome"), link)
 
 
 def python_pages() -> tuple[str, dict[str, str]]:

@@ -63,8 +63,8 @@ def written(shape: Any) -> str:
 
 def module(operations: Mapping[int, type[Operation]]) -> str:
     """The table of the reference."""
-    lines = [f'"""{ORIGIN}"""', "", "from typing import Any, TypeAlias", ""]
-    lines += ["Shape: TypeAlias = tuple[Any, ...]", "", "# fmt: off", "# ruff: noqa: E501"]
+    lines = [f'"""{ORIGIN}"""', "", "from typing import Any", ""]
+    lines += ["type Shape = tuple[Any, ...]", "", "# fmt: off", "# ruff: noqa: E501"]
     lines += ["# Code -> its schemas: (first rules version, how many fields at the end were added together, shapes)."]
     lines += ["SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {"]
     for code, kind in sorted(operations.items()):

@@ -78,7 +78,7 @@ def plant_company(days, hidden, owner, partner, units):
         vote,
     )
     run_tasks(closes_ms)
-    do(*map(RevealSecret, (ISSUER, raising.WITNESS), [lottery.id] * 2, raising.SECRETS))
+    do(*map(RevealSecret, (ISSUER, raising.WITNESS), [lottery.id] * 2, raising.SECRETS, strict=False))
     run_tasks((today + 1) * DAY_MS)
     do(
         tender,

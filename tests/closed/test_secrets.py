@@ -91,7 +91,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
         "accounts": accounts,
         "identifiers": [*accounts, *every],
         **dict.fromkeys(("method", "arguments", "start", "is_keyed", "after_number", "names", "prefix"), ()),
-            "proof": (),
+        "proof": (),
         "assets": [asset_text(BOND)],
         "instructions": records["instruction"],
         "drafts": records["draft"],

@@ -246,7 +246,7 @@ class Day:
                             proposal = proposal.approved_by(keypair)
                         keys = [consortium.keypair(payer)]
                         await self.governor.transact([proposal.operation()], consortium.account(payer), keys)
-                except (StaleAnswer, TimedOut, ConnectionLost):
+                except StaleAnswer, TimedOut, ConnectionLost:
                     await self.governor.reconnect()
                 await trio.sleep(0.2)
         self.unseated = unseated

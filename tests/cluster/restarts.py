@@ -30,7 +30,7 @@ class Survivors(SmallNetwork):
     """Nodes 0 to 3 are the founders, and 4 and 5 spares. Only nodes with the same genesis hash are connected."""
 
     @classmethod
-    def founded(cls, epoch_blocks: int = 1_000, rules: int = 5) -> "Survivors":
+    def founded(cls, epoch_blocks: int = 1_000, rules: int = 5) -> Survivors:
         network = cls(replace(genesis_of(4, Parameters(epoch_blocks=epoch_blocks)), rules=rules))
         network.stop(4, 5)
         network.found()

@@ -98,7 +98,7 @@ def validity_proof(keys=(5, 6), values=(1, 2), blinders=(11, 12), nonces=(7, 8),
 def range_proof(values=(1, 2, 3, 4), blinders=(11, 12, 13, 14), errors=(0, 0), tail=b"") -> Proof:
     """Here `errors` are multiples of H. `tail` replaces the end of the statement."""
     rng = random.Random(repr((values, blinders)))
-    statement = core.range_statement(b"".join(map(point, values, blinders)))
+    statement = core.range_statement(b"".join(map(point, values, blinders, strict=False)))
     statement = statement[: len(statement) - len(tail)] + tail
     transcript = transcript_of("batched-range-proof-instruction")
     append(transcript, **{"commitments": statement[:256], "bit-lengths": statement[256:]})

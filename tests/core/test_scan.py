@@ -71,7 +71,7 @@ def test_columns_of_a_batch(core: ModuleType) -> None:
         assert data[start:end] == columns.transaction(i) == b.pack(transaction)
     assert columns.signers(1) == b"".join(keys[1:4])
     assert columns.signature_counts() == [1, 3, 1]
-    assert columns.replay_keys() == list(map(replay_key, (100, 2**40, 300), ids))
+    assert columns.replay_keys() == list(map(replay_key, (100, 2**40, 300), ids, strict=False))
 
 
 def test_a_known_digest_is_taken_over(core: ModuleType) -> None:

@@ -42,7 +42,7 @@ class Kubelet:
         (home / "nsswitch.conf").write_text("hosts: files\n")
         (home / "hosts").write_text("127.0.0.1 localhost\n")
 
-    def admit(self, name: str, containers: set[str]) -> "Pod":
+    def admit(self, name: str, containers: set[str]) -> Pod:
         """Give the pod an address, and the names that its Services would give it while it is not ready."""
         pod = self.plane.pod(name, containers)
         address = self._addresses.setdefault(name, f"{self._network}.{len(self._addresses) + 1}")

@@ -10,7 +10,7 @@ KEYS = [bytes([number]) * 32 for number in range(8)]
 
 
 def validators_with(*weights):
-    return Validators.of(0, map(Validator, KEYS, weights))
+    return Validators.of(0, map(Validator, KEYS, weights, strict=False))
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pledger.cli.options import DEFAULT_DIRECTORY
 from tests.cli.commands import Done
@@ -15,8 +15,6 @@ from tests.hosts.namespaces import TIMEOUT_S, Network
 from tests.polling import wait_until
 
 P2PLEDGER = (sys.executable, "-m", "p2pledger")
-
-_T = TypeVar("_T")
 
 
 class Institution:
@@ -66,7 +64,7 @@ class Institution:
         return {line["asset"]: line["free"] + line["locked"] for line in lines}
 
 
-def each(institutions: Iterable[Institution], act: Callable[[Institution], _T]) -> list[_T]:
+def each[T](institutions: Iterable[Institution], act: Callable[[Institution], T]) -> list[T]:
     """Side by side. After a failure or Ctrl-C it does not wait for the rest, which end with their hosts."""
     threads = ThreadPoolExecutor(8)
     try:

@@ -70,7 +70,7 @@ def why_no_hosts() -> str:
 class Host:
     """Programs that run here find ``folder`` in the place of its parent, and start in it."""
 
-    def __init__(self, folder: Path, address: str = "", router: "Host | None" = None) -> None:
+    def __init__(self, folder: Path, address: str = "", router: Host | None = None) -> None:
         self.name, self.folder, self.address = folder.name, folder, address
         self._processes: list[subprocess.Popen[str]] = []
         folder.mkdir(parents=True)

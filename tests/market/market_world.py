@@ -19,7 +19,6 @@ from collections.abc import Iterable, Sequence
 from copy import copy
 from dataclasses import dataclass, field, replace
 from functools import cache
-from typing import TypeVar
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Row, RowWritten
@@ -97,7 +96,6 @@ LIMITS = core.Limits(
     max_batch_signatures=PARAMETERS.max_batch_signatures,
 )
 
-RowT = TypeVar("RowT", bound=Row)
 BOND_LABEL, SHARE_LABEL = "Bond of the issuer (DE0005140008@CSDC)", "Share of the issuer (US0378331005@CSDC)"
 
 
@@ -334,7 +332,7 @@ class World:
         """Where the next transaction would be executed."""
         return BlockContext(self.height + 1, self.now_ms + 1_000, self.spec, self.rules_version)
 
-    def row(self, kind: type[RowT], row_key: bytes) -> RowT | None:
+    def row[RowT: Row](self, kind: type[RowT], row_key: bytes) -> RowT | None:
         return self.books.row(kind, row_key)
 
     def holding(self, name: str, asset: bytes) -> Holding:

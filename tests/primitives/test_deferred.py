@@ -33,7 +33,7 @@ def classes(decorate: Any, decorate_base: Any) -> list[type]:
     class Child(Base):
         """Has a text of its own."""
 
-        lot: "Lot | None" = None
+        lot: Lot | None = None
         secret: bytes = field(default=b"key", repr=False)
 
         def __post_init__(self) -> None:

@@ -73,7 +73,7 @@ class Market:
                 await meanwhile()
 
     @asynccontextmanager
-    async def connect(self, index: int) -> AsyncIterator["Gateway"]:
+    async def connect(self, index: int) -> AsyncIterator[Gateway]:
         async with self.cluster.connect(BROKERS[index], self.cluster.nodes[index]) as client:
             yield Gateway(client, self.told)
 

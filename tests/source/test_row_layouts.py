@@ -45,9 +45,11 @@ def test_every_class_of_rows_has_a_layout():
 def fits(field, value):
     match field:
         case Record():
-            return len(value) in schema_history_of(field.kind).counts and all(map(fits, field.form, value))
+            return len(value) in schema_history_of(field.kind).counts and all(
+                map(fits, field.form, value, strict=False)
+            )
         case Row():
-            return len(value) == len(field.form) and all(map(fits, field.form, value))
+            return len(value) == len(field.form) and all(map(fits, field.form, value, strict=False))
         case ListOf():
             return type(value) is tuple and all(fits(field.item, item) for item in value)
         case Maybe():
@@ -91,6 +93,6 @@ def test_stored_rows_have_their_layouts():
     wrong = set()
     for table, kind, row in stored:
         layout, (version, *values) = LAYOUTS[table, kind], msgpack.unpackb(row, use_list=False)
-        if len(values) != layout.counts[version - 1] or not all(map(fits, layout.fields, values)):
+        if len(values) != layout.counts[version - 1] or not all(map(fits, layout.fields, values, strict=False)):
             wrong.add(layout.name)
     assert wrong == set()

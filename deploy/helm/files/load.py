@@ -116,5 +116,5 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         run(main)
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         sys.exit("another generator has failed: see its log")

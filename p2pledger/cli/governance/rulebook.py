@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import zip_longest
 from textwrap import wrap
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 _CELL_WIDTH: Final = 32
-_Sections: TypeAlias = dict[str, dict[str, dict[str, Any]]]
+type _Sections = dict[str, dict[str, dict[str, Any]]]
 """A rulebook as nested dictionaries: the facts about each named entry of each section."""
 
 

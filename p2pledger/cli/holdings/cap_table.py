@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -25,19 +25,18 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.cap_table import CapTable, RecordLine
     from p2pledger.services.ocf.importer import Report
 
-_T = TypeVar("_T")
 
 _Query = Annotated[Query, Only("at", "directory", "node", "as_json", "reader")]
 CompanyArgument = Annotated[str, typer.Argument(metavar="COMPANY", help="The party that issues the shares.")]
 LabelArgument = Annotated[str, typer.Argument(metavar="LABEL", help="Its label, such as CS-1 or EC-1.")]
 
 
-def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
+def _with_client[T](query: Query, company: str, work: Callable[[Client, bytes], Awaitable[T]]) -> tuple[T, Names]:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
 
-    async def run() -> tuple[_T, Names]:
+    async def run() -> tuple[T, Names]:
         remote = RemoteNetwork(query.directory)
         async with remote.connect(query.reader, query.node) as client:
             names = await known_names(client, remote)
@@ -46,7 +45,7 @@ def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awa
     return trio.run(run)
 
 
-def _read(query: Query, company: str, fetch: Callable[[ViewSource, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
+def _read[T](query: Query, company: str, fetch: Callable[[ViewSource, bytes], Awaitable[T]]) -> tuple[T, Names]:
     """Read the cap table at a date from the journal, which includes imported history; at other moments from an
     index.
     """
@@ -56,7 +55,7 @@ def _read(query: Query, company: str, fetch: Callable[[ViewSource, bytes], Await
 
     kind, day = parse_moment(query.at) if query.at else ("", 0)
 
-    async def work(client: Client, account: bytes) -> _T:
+    async def work(client: Client, account: bytes) -> T:
         unreadable: RequestFailed | None = None
         if kind == "day":
             try:

@@ -17,9 +17,7 @@ from p2pledger.engine.server.observability.monitoring import Metrics, Status, bl
 from p2pledger.oversight.data.follow import Reached, Waiting, Written
 
 
-def report(
-    start: Callable[..., Generator[Written | Reached | Waiting, None, None]], address: str, *, as_json: bool
-) -> None:
+def report(start: Callable[..., Generator[Written | Reached | Waiting]], address: str, *, as_json: bool) -> None:
     """Run the export that ``start(stop=...)`` returns, and print a line for each event.
 
     ``address`` is where the health probe listens.

@@ -7,7 +7,7 @@ from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from p2pledger.services.rscoin.party import Party
     from p2pledger.services.rscoin.wallet import Wallet
 
-_T = TypeVar("_T")
 _Who = Annotated[str, typer.Argument(metavar="WHO", help="The party whose key owns the notes.")]
 _Bank = Annotated[str, typer.Argument(metavar="BANK", help="The party that issues the money.")]
 _Asset = Annotated[str, typer.Argument(metavar="MONEY", help="A base money, such as CNY@PBOC.")]
@@ -46,14 +45,14 @@ _Wait = Annotated[float, typer.Option("--wait", min=0.1, max=3_600, help="Second
 _MAX_RECEIPT_BYTES = 65_536
 
 
-def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awaitable[_T]]) -> _T:
+def _as_party[T](who: str, asset: str, target: Target, work: Callable[[Party], Awaitable[T]]) -> T:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.services.rscoin.party import Party
 
-    async def run() -> _T:
+    async def run() -> T:
         remote = RemoteNetwork(target.directory)
         async with remote.connect(remote.member_if_local(who), target.node) as client:
             keypairs = remote.consortium.member_keys.values()
@@ -62,14 +61,14 @@ def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awai
     return trio.run(run)
 
 
-def _with_wallet(
+def _with_wallet[T](
     who: str,
     asset: str,
     target: Target,
     folder: Path | None,
-    work: Callable[[Wallet], Awaitable[_T]],
+    work: Callable[[Wallet], Awaitable[T]],
     key: Path | None = None,
-) -> _T:
+) -> T:
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.services.rscoin.wallet import Wallet
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -14,7 +14,6 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:
     from p2pledger.services.relay.linked import LinkedLedgers
 
-_T = TypeVar("_T")
 
 DEFAULT_LINKED: Final = Path("p2pledger-linked")
 DirectoriesOption = Annotated[
@@ -30,14 +29,14 @@ DirectoriesOption = Annotated[
 OnOption = Annotated[str, typer.Option("--on", metavar="LEDGER", help="The ledger, if several are given.")]
 
 
-def with_ledgers(
+def with_ledgers[T](
     directories: Sequence[Path] | None,
-    work: Callable[[LinkedLedgers], Awaitable[_T]],
+    work: Callable[[LinkedLedgers], Awaitable[T]],
     reader: str = "",
     *,
     needs_all: bool = True,
     skipped: list[str] | None = None,
-) -> _T:
+) -> T:
     """Run work with connections to the ledgers. Without ``needs_all``, unreachable ones go into ``skipped``."""
     import trio
 
@@ -48,7 +47,7 @@ def with_ledgers(
         if skipped is not None:
             skipped.append(name)
 
-    async def run() -> _T:
+    async def run() -> T:
         paths = directories or [DEFAULT_LINKED]
         async with connect_linked(*paths, member=reader, on_unreachable=None if needs_all else warn) as linked:
             return await work(linked)

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Annotated, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Self
 
 import typer
 
@@ -34,7 +34,6 @@ _TITLES = {
     "broadcast": "Broadcast latency, from the maker until each node has validated",
 }
 _PARTIAL = "\nPartial results, without the final checks:"
-_Item = TypeVar("_Item")
 FromOption = Annotated[
     Path | None,
     typer.Option(
@@ -179,10 +178,10 @@ def measure_into(folder: Path, measure: Callable[[Path, Watched], Results]) -> R
 
 
 @contextmanager
-def keeping(format_items: Callable[[Sequence[_Item]], str]) -> Iterator[list[_Item]]:
+def keeping[Item](format_items: Callable[[Sequence[Item]], str]) -> Iterator[list[Item]]:
     """Yield a list for the results of a benchmark without a folder. After Ctrl-C, print those that it holds."""
     warn_if_busy()
-    items: list[_Item] = []
+    items: list[Item] = []
     try:
         yield items
     except BaseException as error:

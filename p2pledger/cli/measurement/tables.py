@@ -44,7 +44,7 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequen
     return fitting.table(titles, rows, right, table_width())
 
 
-def listing(lines: Iterable[output.Line], *columns: output.Column[output.Line]) -> str:
+def listing[Line](lines: Iterable[Line], *columns: output.Column[Line]) -> str:
     return output.listing(lines, *columns, format_table=table)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -15,8 +15,6 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 if TYPE_CHECKING:
     from p2pledger.lab.demo.live import View
     from p2pledger.lab.demo.play import PlayReport
-
-_T = TypeVar("_T")
 
 
 @command
@@ -137,7 +135,7 @@ def demo(
         raise SystemExit(1)
 
 
-def _run(work: Callable[[], Awaitable[_T]]) -> _T:
+def _run[T](work: Callable[[], Awaitable[T]]) -> T:
     """Run the demo to its end. Trio handles Ctrl-C. SIGTERM is handled here, because shells start background jobs with
     Ctrl-C ignored. So is SIGHUP: a closed terminal must not leave the temporary folder behind.
     """
@@ -147,7 +145,7 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
 
     from p2pledger.engine.server.hosting.runner import receive_signals
 
-    reports: list[_T] = []
+    reports: list[T] = []
     heard: list[int] = []
     working = trio.CancelScope()
 

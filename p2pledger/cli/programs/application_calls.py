@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import groupby
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 _SEPARATOR: Final = "+"
 _MAX_SEARCHED_EVENTS: Final = 50_000
 """Half of those that a node keeps, so that new events do not displace them during the search."""
-_T = TypeVar("_T")
 _Method = Annotated[str, typer.Argument(metavar="METHOD", help="The method's name.")]
 _Arguments = Annotated[
     list[str] | None,
@@ -247,13 +246,13 @@ async def _newest_events(ledger: Ledger, newest: int, names: Sequence[str], limi
     return lines[-limit:]
 
 
-def with_ledger(directory: Path, node: str, member: str, work: Callable[[Ledger], Awaitable[_T]]) -> _T:
+def with_ledger[T](directory: Path, node: str, member: str, work: Callable[[Ledger], Awaitable[T]]) -> T:
     """Run a command's work with a ledger that is connected as a member."""
     import trio
 
     from p2pledger.client.access.connecting import connect
 
-    async def run() -> _T:
+    async def run() -> T:
         async with connect(directory, member=member, node=node) as ledger:
             return await work(ledger)
 

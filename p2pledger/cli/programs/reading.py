@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -44,12 +44,11 @@ if TYPE_CHECKING:
     from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.notation.values import Names
 
-_T = TypeVar("_T")
 _SinceOption = Annotated[int, typer.Option("--since", min=0, metavar="HEIGHT", help="Begin at this height.")]
 _OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only the calls of this party or account.")]
 
 
-def _read(target: Target, who: str, query: Callable[[Queries, Names], Awaitable[_T]], at: str = "") -> _T:
+def _read[T](target: Target, who: str, query: Callable[[Queries, Names], Awaitable[T]], at: str = "") -> T:
     """Run a query as ``who`` if its key is in the directory, and otherwise as the default reader.
 
     A call can thus be simulated for a caller whose key is elsewhere.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -13,9 +13,6 @@ from p2pledger.cli.output import command, counted, emit
 
 if TYPE_CHECKING:
     from p2pledger.engine.ledger.finality import Finality, TrustedGenesis
-
-
-Found = TypeVar("Found")
 
 
 @command
@@ -64,7 +61,7 @@ def read_proof(path: Path) -> bytes:
         raise InvalidInput(f"{path} cannot be read", why=error.strerror or "", code="no_file") from None
 
 
-def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: bool) -> Found:
+def checked[Found](path: Path, check: Callable[[bytes], Found], schema: str, as_json: bool) -> Found:
     """Verify a file and return the result. If it is invalid, print why (as ``schema`` with --json) and exit with 1."""
     from p2pledger.primitives.errors import PeerFault
     from p2pledger.primitives.text.saved_text import diagnose_corruption

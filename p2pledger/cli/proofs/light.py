@@ -6,7 +6,7 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 app = typer.Typer(help="Check headers and holdings as a light client.", no_args_is_help=True)
 
-_T = TypeVar("_T")
 _STATE = Path("light.state")
 StateOption = Annotated[
     Path, typer.Option("--state", metavar="FILE", help="The file that stores the results of earlier checks.")
@@ -122,15 +121,15 @@ def holding(
     print(f"  signed by {', '.join(found.finality.signers)}, {time_text(time_ms)}")
 
 
-def _run(
-    query: Callable[[LightClient, Client], Awaitable[_T]],
+def _run[T](
+    query: Callable[[LightClient, Client], Awaitable[T]],
     directory: Path,
     node: str,
     genesis: Path | None,
     key: Path | None,
     state: Path,
     trusted_block: str,
-) -> tuple[LightClient, _T]:
+) -> tuple[LightClient, T]:
     import trio
 
     from p2pledger.client.light.client import LightClient
@@ -138,7 +137,7 @@ def _run(
     known, connecting = _reach(directory, node, genesis, key)
     light = LightClient(known, state, trusted_block=trusted_block)
 
-    async def run() -> _T:
+    async def run() -> T:
         async with connecting as client:
             try:
                 return await query(light, client)

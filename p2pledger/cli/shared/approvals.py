@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from p2pledger.client.api.drafting.approvals import ApprovalQueue, ApprovalRequest
     from p2pledger.primitives.schema.schemas import Operation
 
-_T = TypeVar("_T")
 
 _MAX_PRINTED_STEPS = 10
 """An import has thousands of steps, whose transactions only the JSON lists."""
@@ -30,16 +29,16 @@ ForApprovalOption = Annotated[
 ]
 
 
-def with_queue(
-    remote: RemoteNetwork, node: str, timeout_s: float, work: Callable[[ApprovalQueue], Awaitable[_T]]
-) -> _T:
+def with_queue[T](
+    remote: RemoteNetwork, node: str, timeout_s: float, work: Callable[[ApprovalQueue], Awaitable[T]]
+) -> T:
     import trio
 
     from p2pledger.client.api.drafting.approvals import ApprovalQueue
 
     current_command().watch()
 
-    async def run() -> _T:
+    async def run() -> T:
         async with remote.connect(node=node) as client:
             keypairs = remote.consortium.member_keys.values()
             return await work(ApprovalQueue(client, keypairs, await known_names(client, remote), timeout_s))

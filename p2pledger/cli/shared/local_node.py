@@ -49,7 +49,7 @@ def ends_earlier(past: Past, last: str) -> bool:
         if kind == "height":
             return number <= past.index.height
         return past.moment(kind, number, b"", final=past.index.height).height < past.index.height
-    except (InvalidInput, NotKept):
+    except InvalidInput, NotKept:
         return False  # The command reports it.
 
 

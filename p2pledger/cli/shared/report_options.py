@@ -147,7 +147,7 @@ def print_lines(
         def cell(name: str, value: str | Decimal) -> str | Decimal | bool:
             return value == "true" if value and name in flags else value
 
-        print_csv(titles, (list(map(cell, names, row)) for row in rows) if flags else rows)
+        print_csv(titles, (list(map(cell, names, row, strict=False)) for row in rows) if flags else rows)
         return
     is_empty = True
     while page := list(islice(rows, _PAGE)):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import typer
 
 from p2pledger.cli.output import echo
 from p2pledger.client.risks import DEFAULT_RISKS, Risk, accepting, confirm_risks, parse_risks
 
-AcceptedRisks: TypeAlias = list[str] | None
+AcceptedRisks = list[str] | None
 """The values of the option. An empty text stands for the option without a value."""
 
 AcceptRiskOption = Annotated[

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.history import Moment
     from p2pledger.primitives.responses.identifiers import IdentifierLine
 
-
-_T = TypeVar("_T")
 
 WhoArgument = Annotated[
     str, typer.Argument(metavar="WHO", help="A party's name, or 12 to 64 hexadecimal digits of an account.")
@@ -59,9 +57,9 @@ class Query(Common):
     reader: LookOption = ""
     at: AtOption = ""
 
-    def read(
-        self, query: Callable[[Queries, Names], Awaitable[_T]], *, asset: bytes = b"", lists: str = ""
-    ) -> tuple[_T, Names]:
+    def read[T](
+        self, query: Callable[[Queries, Names], Awaitable[T]], *, asset: bytes = b"", lists: str = ""
+    ) -> tuple[T, Names]:
         """Call ``read_view`` with these options."""
         return read_view(self.directory, self.node, query, self.reader, self.at, asset, lists)
 
@@ -115,15 +113,15 @@ def _moment_of(queries: Queries) -> Moment | None:
     return queries.of if isinstance(queries, Earlier) else None
 
 
-def read_view(
+def read_view[T](
     directory: Path,
     node: str,
-    query: Callable[[Queries, Names], Awaitable[_T]],
+    query: Callable[[Queries, Names], Awaitable[T]],
     reader: str = "",
     at: str = "",
     asset: bytes = b"",
     lists: str = "",
-) -> tuple[_T, Names]:
+) -> tuple[T, Names]:
     """Run the query ``query`` on a node, or on its index ``at`` a height, time or day. Return the answer and the names.
 
     ``lists`` names the kind of records that the answer lists, if finished ones retire from the state. The user is then
@@ -138,7 +136,7 @@ def read_view(
 
     remote = RemoteNetwork(directory)
 
-    async def run() -> tuple[_T, Names]:
+    async def run() -> tuple[T, Names]:
         async with remote.connect(reader, node) as client:
             names = await known_names(client, remote)
             async with source_at(client, at, asset) as requested:
@@ -232,7 +230,7 @@ def time_text(time_ms: int) -> str:
         return dates.time_text(time_ms)
     try:
         return datetime.fromtimestamp(time_ms / 1_000, UTC).strftime("%Y-%m-%d %H:%M:%S") + " UTC"
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return str(time_ms)
 
 

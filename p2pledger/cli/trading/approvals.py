@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
 app = typer.Typer(help="Approve or reject what a colleague has prepared.", no_args_is_help=True)
 
-_T = TypeVar("_T")
 _Request = Annotated[str, typer.Argument(metavar="ID", help="An approval request, or a unique prefix.")]
 
 
@@ -173,7 +172,7 @@ async def _get(queue: ApprovalQueue, identifier: str) -> ApprovalRequest:
     return await queue.get(await resolve_identifier(queue.client, "approval", identifier))
 
 
-def _run(target: Target, work: Callable[[ApprovalQueue], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
+def _run[T](target: Target, work: Callable[[ApprovalQueue], Awaitable[T]], timeout_s: float = 60.0) -> T:
     from p2pledger.client.access.remote import RemoteNetwork
 
     return with_queue(RemoteNetwork(target.directory), target.node, timeout_s, work)

@@ -9,7 +9,7 @@ import inspect
 from collections.abc import Callable
 from dataclasses import asdict
 from functools import wraps
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -23,7 +23,7 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:
     from p2pledger.client.api.outcomes import Outcome
 
-_Fields: TypeAlias = dict[str, Any]
+type _Fields = dict[str, Any]
 
 _IocOption = Annotated[bool, typer.Option("--ioc", help="Immediate or cancel: the unfilled rest is cancelled.")]
 _FokOption = Annotated[bool, typer.Option("--fok", help="Fill or kill: it fills completely at once, or is refused.")]

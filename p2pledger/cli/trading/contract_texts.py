@@ -6,7 +6,7 @@ from dataclasses import asdict, replace
 from functools import partial
 from hashlib import file_digest
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
 
 _MAX_TEXT_BYTES: Final = 2**20
-_Agreeing = TypeVar("_Agreeing", bound="Operation")
 
 WriteTextOption = Annotated[
     Path | None,
@@ -47,7 +46,9 @@ def _hash_document(document: Path | None) -> bytes:
         raise InvalidInput(f"{document} cannot be read", why=error.strerror or "", code="no_file") from None
 
 
-async def with_text(client: Queries, operation: _Agreeing, path: Path | None, document: Path | None) -> _Agreeing:
+async def with_text[Agreeing: Operation](
+    client: Queries, operation: Agreeing, path: Path | None, document: Path | None
+) -> Agreeing:
     """Write the text of an ``agree_contract`` or ``agree_margin``, and return the operation with its hash."""
     from p2pledger.engine.storage.files import read_input, write_new_outputs
     from p2pledger.oversight.contract_texts import build_text
@@ -70,7 +71,7 @@ async def with_text(client: Queries, operation: _Agreeing, path: Path | None, do
     return replace(operation, text_hash=built.hash)
 
 
-async def require_text_if_needed(client: Queries, operation: _Agreeing) -> _Agreeing:
+async def require_text_if_needed[Agreeing: Operation](client: Queries, operation: Agreeing) -> Agreeing:
     """Refuse an ``agree_margin`` without a text now, if the ledger would refuse it only at its last signature."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.oversight.contract_texts import fetch_agreements

@@ -72,7 +72,7 @@ def password() -> None:
 
     try:
         given = getpass("Password: ") if sys.stdin.isatty() else sys.stdin.readline(1_024).rstrip("\r\n")
-    except (EOFError, UnicodeDecodeError):
+    except EOFError, UnicodeDecodeError:
         given = ""
     print(hash_password(given))
 

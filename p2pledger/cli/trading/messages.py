@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -34,7 +34,6 @@ app = typer.Typer(help="Receive and write ISO 20022 messages.", no_args_is_help=
 out_app = typer.Typer(help="Write advices, confirmations and statements.", no_args_is_help=True)
 app.add_typer(out_app, name="out")
 
-_T = TypeVar("_T")
 _ASK_VOTE_S: Final = 5.0
 
 MemberOption = Annotated[
@@ -333,7 +332,7 @@ def _write(data: bytes, out: Path | None) -> None:
         sys.stdout.buffer.flush()
 
 
-def _answer(make: Callable[[Client, Answers, bytes], Awaitable[_T]], who: str, acting: _Acting, at: str) -> _T:
+def _answer[T](make: Callable[[Client, Answers, bytes], Awaitable[T]], who: str, acting: _Acting, at: str) -> T:
     """Return the message that ``make`` writes for the account of ``who``, from the newest or an earlier state."""
     import trio
 
@@ -341,7 +340,7 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[_T]], who: str, a
     from p2pledger.services.iso20022.answering import Answers
     from p2pledger.services.iso20022.settings import Settings, translated
 
-    async def run(box: _Mailbox) -> _T:
+    async def run(box: _Mailbox) -> T:
         settings, remote = Settings.load(acting.directory), RemoteNetwork(acting.directory)
         async with remote.connect(acting.member, acting.node) as client, source_at(client, at) as requested:
             names = await known_names(client, remote)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 app = typer.Typer(help="Run netting cycles: members, cover and defaults.", no_args_is_help=True)
 
-_Paged = TypeVar("_Paged", "CycleNets", "CycleLegs")
 MarketArgument = Annotated[str, typer.Argument(metavar="MARKET", help="The market, named like its calendar.")]
 CycleOption = Annotated[
     int, typer.Option("--cycle", min=0, max=2**32 - 1, help="The cycle's number; 0 for the newest.")
@@ -215,7 +214,9 @@ def losses(market: MarketArgument, who: WhoArgument, query: Query) -> None:
     echo(f"{who} is in default since {time_text(response.declared_ms)}: {closed_out}{unpriced}")
 
 
-async def _whole(cycle: int, page: Callable[[int, bytes], Awaitable[Viewed[_Paged]]]) -> Viewed[_Paged]:
+async def _whole[Paged: (CycleNets, CycleLegs)](
+    cycle: int, page: Callable[[int, bytes], Awaitable[Viewed[Paged]]]
+) -> Viewed[Paged]:
     """Fetch all pages about one netting cycle, and join them into one response."""
     answer = await page(cycle, b"")
     lines = list(answer.statement.lines)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from p2pledger.client.api.drafting.posted import PostedDraft, PostedDrafts
     from p2pledger.primitives.schema.schemas import Operation
 
-
-_T = TypeVar("_T")
 
 KeyOption = Annotated[list[Path] | None, typer.Option("--key", metavar="FILE", help="A key file; may be repeated.")]
 
@@ -252,15 +250,15 @@ def _request(
     request_approval(remote, build, options.node, timeout_s, options.as_json, by=who, who=who, **terms)
 
 
-def _session(
-    work: Callable[[PostedDrafts], Awaitable[_T]],
+def _session[T](
+    work: Callable[[PostedDrafts], Awaitable[T]],
     directory: Path,
     node: str,
     who: str = "",
     key: Sequence[Path] | None = None,
     timeout_s: float = 60.0,
     accept_risk: AcceptedRisks = None,
-) -> _T:
+) -> T:
     import trio
 
     from p2pledger.client.access.keyfiles import KeyFile
@@ -275,7 +273,7 @@ def _session(
     async def confirm_risks(client: Client, operations: Sequence[Operation]) -> None:
         confirm({Risk.HALT: await upgrade_risks(client, operations, warn)}, accept_risk)
 
-    async def run() -> _T:
+    async def run() -> T:
         async with remote.connect("" if key else remote.member_if_local(who), node) as client:
             drafts = PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s)
             drafts.confirm, drafts.warn = confirm_risks, warn

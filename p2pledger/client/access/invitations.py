@@ -68,7 +68,7 @@ class Invitation:
             values = whole[_FIELD]
             account, draft = (parse_hex(require_text(values[each], each), 32) for each in ("account", "draft"))
             return cls(require_text(values["name"], "name"), account, draft)
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise BadConfiguration("the invitation is damaged", where=str(path), hint="Ask for it again") from None
 
 

@@ -25,7 +25,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from p2pledger.client.access.keyfiles import KeyFile, key_path, listed_names
 from p2pledger.primitives.errors import BadConfiguration
@@ -34,7 +34,6 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import normalise_name
 
 INDEX_FILE: Final = "keys.index"
-_T = TypeVar("_T")
 _LOCK_TIMEOUT_S: Final = 10
 _TIME_RESOLUTION_NS: Final = 2_000_000_000
 """The coarsest resolution of a file system's times. A further change within it may leave a folder's times unchanged."""
@@ -187,7 +186,7 @@ class IndexedKeys(KeyRing):
     def _query(self, sql: str, *values: bytes) -> list[Any]:
         return self._with_index(lambda: self._db.execute(sql, values).fetchall())
 
-    def _with_index(self, work: Callable[[], _T]) -> _T:
+    def _with_index[T](self, work: Callable[[], T]) -> T:
         with self._lock:
             try:
                 return work()

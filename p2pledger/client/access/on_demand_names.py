@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from copy import copy, deepcopy
 from dataclasses import field, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.names import all_decimals
@@ -21,7 +21,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 
-_BlockingQuery: TypeAlias = Callable[[Callable[[Client], Awaitable[None]]], None]
+type _BlockingQuery = Callable[[Callable[[Client], Awaitable[None]]], None]
 _MANY_SESSIONS: Final = 32
 """After this many lookups, a command reads all parties instead if that is cheaper."""
 

@@ -9,7 +9,7 @@ from contextvars import copy_context
 from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from p2pledger.primitives.chain.blocks import Header
 
 
-_T = TypeVar("_T")
 HOST = "127.0.0.1"
 _PAGE_SIZE: Final = 1_000
 
@@ -116,10 +115,10 @@ class RemoteNetwork:
     def _fetch_policy_keys(self, account: bytes) -> Sequence[bytes]:
         return self._query_blocking(lambda client: policy_keys(client, account))
 
-    def _query_blocking(self, request: Callable[[Client], Awaitable[_T]], node: str = "") -> _T:
+    def _query_blocking[T](self, request: Callable[[Client], Awaitable[T]], node: str = "") -> T:
         from concurrent.futures import ThreadPoolExecutor
 
-        async def connect_and_query() -> _T:
+        async def connect_and_query() -> T:
             async with self._open_session("", node or self._named_node) as client:
                 return await request(client)
 

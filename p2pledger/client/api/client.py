@@ -33,7 +33,7 @@ Under engines with slow finality, ``follow`` reports progress:
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import p2pledger.client.api.reading  # Evaluating an annotation then imports its module.
 from p2pledger.client.api.sending.deliveries import ReliableSubmitter
@@ -49,9 +49,6 @@ if TYPE_CHECKING:  # The index and its responses are imported by the methods tha
     import p2pledger.primitives.responses.views
 
 
-_T = TypeVar("_T")
-
-
 class Client(ReliableSubmitter):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
@@ -65,7 +62,7 @@ class Client(ReliableSubmitter):
 
         return open_historical(self, at)
 
-    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+    async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]:
         """Return the response of a view. A record that has retired comes from an index, at its last height.
 
         Without an index, raises RequestFailed ``retired`` if the node knows that the record has retired.

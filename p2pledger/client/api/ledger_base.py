@@ -9,7 +9,7 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.features.wallets import TradeTerms, Wallet, WalletFactory, settle_local_sides
@@ -68,7 +68,6 @@ from p2pledger.primitives.text.display import html_table
 if TYPE_CHECKING:
     from p2pledger.client.api.drafting.drafts import Draft
 
-_T = TypeVar("_T")
 _TRADE_OPERATION: Final = "trade"
 """The name of a pseudo-operation that stands for two transfers in one transaction."""
 _TRADE_FIELDS: Final = ("seller", "buyer", "security", "quantity", "price")
@@ -407,10 +406,10 @@ class LedgerBase:
         """Return this machine's Unix time, plus the time by which a development cluster's clocks were advanced."""
         return self._now_ms
 
-    async def _read_with_names(self, work: Callable[[Names], Awaitable[_T]], *who: str, fresh: bool = False) -> _T:
+    async def _read_with_names[T](self, work: Callable[[Names], Awaitable[T]], *who: str, fresh: bool = False) -> T:
         """Run ``work``, which must only read, with the names that it parses and displays. ``who`` may be prefixes."""
 
-        async def run(present: Names) -> _T:
+        async def run(present: Names) -> T:
             names = await names_with_accounts(self.client, await self._resolver.with_display(present), who)
             return await run_with_display(self.client, names, partial(work, names))
 
@@ -419,10 +418,10 @@ class LedgerBase:
             await self._read_with_retry(self._resolver.load)
         return await self._read_with_retry(lambda: self._resolver.run(run, filter(None, who)))
 
-    async def _display(self, convert: Callable[[Names], _T], *, fresh: bool = True) -> _T:
+    async def _display[T](self, convert: Callable[[Names], T], *, fresh: bool = True) -> T:
         """Convert a response, with the names of the accounts that the result shows."""
 
-        async def work(names: Names) -> _T:
+        async def work(names: Names) -> T:
             return convert(names)
 
         if fresh:
@@ -503,7 +502,7 @@ class LedgerBase:
 
         return fetch
 
-    async def _read_with_retry(self, fetch: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
+    async def _read_with_retry[T](self, fetch: Callable[[], Awaitable[T]], timeout_s: float = 60.0) -> T:
         return await read_with_retry([self.client], fetch, timeout_s)
 
     async def read_barrier(self, *, min_height: int | None = None, timeout_s: float = 15.0) -> int:

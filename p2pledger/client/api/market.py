@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from inspect import Parameter, Signature, getdoc, signature
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.notation.descriptions import describe_expected, suggest_closest
@@ -19,10 +19,11 @@ from p2pledger.primitives.schema.amendments import stated_fields
 if TYPE_CHECKING:
     from p2pledger.client.api.generated.operations import Operations
 else:
-    Operations = Generic
+
+    class Operations[T]:
+        """Only type checkers load the generated methods."""
 
 
-_T = TypeVar("_T")
 IMPLIED_FIELDS: Final = {
     "cancel_trading_order": ("", "by"),
     "cast_ballot": ("", "asset"),
@@ -47,17 +48,17 @@ EXTRA_FIELDS: Final = {
 """The optional texts that a ``Ledger`` and the commands take besides an operation's fields, with their help."""
 
 
-class Market(Operations[_T]):
+class Market[T](Operations[T]):
     """The ledger's operations as methods.
 
     For example, ``market.issue(asset="CNY@ICBC", target="broker-1", amount="12.50")`` calls ``ledger.do("issue",
     ...)``.
     """
 
-    def __init__(self, do: Callable[..., _T]) -> None:
+    def __init__(self, do: Callable[..., T]) -> None:
         self._execute = do
 
-    def _build_method(self, name: str) -> Callable[..., _T]:
+    def _build_method(self, name: str) -> Callable[..., T]:
         from p2pledger.client.api.preparing.zones import OPERATION_WITH_ZONE
 
         kind = OPERATIONS_BY_NAME.get(name)
@@ -67,7 +68,7 @@ class Market(Operations[_T]):
             )
         do = self._execute
 
-        def operation(*, once: str = NO_KEY, timeout_s: float = 60.0, **fields: Any) -> _T:
+        def operation(*, once: str = NO_KEY, timeout_s: float = 60.0, **fields: Any) -> T:
             return do(name, once=once, timeout_s=timeout_s, **fields)
 
         schema = stated_fields(kind)

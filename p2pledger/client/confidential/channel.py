@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 import trio
 
@@ -21,8 +20,6 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.queries import Reply
 
-_Reply = TypeVar("_Reply", bound=Reply)
-
 
 class KeeperDown(CannotConnect):
     """The keeper's service does not answer."""
@@ -36,7 +33,7 @@ class Channel:
     def __init__(self, session: Session, payloads: trio.MemoryReceiveChannel[bytes]) -> None:
         self._session, self._payloads = session, payloads
 
-    async def send_request(self, request: Request, kind: type[_Reply]) -> _Reply:
+    async def send_request[ReplyT: Reply](self, request: Request, kind: type[ReplyT]) -> ReplyT:
         """Send a request to the keeper, and return the response. Raises KeeperRefused, ConnectionLost or PeerFault."""
         self._session.send(encode_request(request))
         async for payload in self._payloads:

@@ -28,7 +28,7 @@ publishes its marker, against which anybody could try references. The keeper the
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Annotated, Final, TypeAlias, TypeVar
+from typing import Annotated, Final
 
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.primitives.chain.transactions import Transaction
@@ -49,14 +49,13 @@ MAX_EARLIER_MARKERS: Final = 32
 MAX_INCOME_LINES: Final = 1_024
 REFERENCE_BYTES: Final = 16
 """The length of the first part of a payment's marker, which is derived from the payment's reference."""
-_Reference: TypeAlias = Annotated[bytes, within(REFERENCE_BYTES, REFERENCE_BYTES)]
+_Reference = Annotated[bytes, within(REFERENCE_BYTES, REFERENCE_BYTES)]
 VALIDITY_MS: Final = 60_000
 """How long a signed leg stays valid."""
 
-_Reply = TypeVar("_Reply", bound=Reply)
-_Ticket: TypeAlias = Annotated[bytes, within(0, 1_024)]
-_Body: TypeAlias = Annotated[bytes, within(1, 16_384)]
-_Signatures: TypeAlias = Annotated[tuple[Approval, ...], within(0, 16)]
+_Ticket = Annotated[bytes, within(0, 1_024)]
+_Body = Annotated[bytes, within(1, 16_384)]
+_Signatures = Annotated[tuple[Approval, ...], within(0, 16)]
 
 
 class KeeperRefused(InvalidInput):
@@ -243,7 +242,7 @@ class _Refusal(Reply):
     why: Annotated[str, within(0, 1_024)]
 
 
-Request: TypeAlias = Blind | Begin | Lodge | TicketFor | Income | Settle | Meet | Offer | Cosign | Sign
+Request = Blind | Begin | Lodge | TicketFor | Income | Settle | Meet | Offer | Cosign | Sign
 _REQUEST_TYPES: Final[dict[str, type[Request]]] = {
     kind.__name__: kind for kind in (Blind, Begin, Lodge, TicketFor, Income, Settle, Meet, Offer, Cosign, Sign)
 }
@@ -280,7 +279,7 @@ def encode_response(response: Reply | P2PLedgerError) -> bytes:
     return encode((0, response.values()))
 
 
-def decode_response(payload: bytes, kind: type[_Reply]) -> _Reply:
+def decode_response[ReplyT: Reply](payload: bytes, kind: type[ReplyT]) -> ReplyT:
     """Decode a keeper's response. Raises KeeperRefused or PeerFault."""
     fields = Fields(decode(payload, limit_bytes=MAX_RESPONSE_BYTES, what="response"), what="response", count=2)
     if not fields.integer("status", most=1):
@@ -289,5 +288,5 @@ def decode_response(payload: bytes, kind: type[_Reply]) -> _Reply:
     raise KeeperRefused(refusal.what, why=refusal.why, code=refusal.code)
 
 
-def _read(kind: type[_Reply], values: Value) -> _Reply:
+def _read[ReplyT: Reply](kind: type[ReplyT], values: Value) -> ReplyT:
     return kind.read(Fields(values, what=kind.__name__, count=len(kind.form)))

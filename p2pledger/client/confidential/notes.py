@@ -197,7 +197,7 @@ def seal(contents: NoteContents, keys: PoolKeys) -> NewNote:
         low, high = (encrypt(half, (keys.regulator_key, keys.keeper_key)) for half in contents.halves)
         readers = (ticket.reader, keys.regulator_box_key, keys.keeper_box_key)
         box = b"".join(_seal_secret(secret, place, reader) for place, reader in enumerate(readers))
-    except (CryptoError, ValueError):
+    except CryptoError, ValueError:
         raise InvalidInput("a key of the note's owner, keeper or regulator is not valid", code="bad_key") from None
     box += bindings.crypto_secretbox(body, _NONCE, _body_key(secret, ticket.digest, low, box))
     return NewNote(ticket.key, ticket.digest, low, high, box)

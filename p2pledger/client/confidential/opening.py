@@ -295,7 +295,7 @@ class _ProvenState:
                 try:
                     if row is not None:
                         self._add_row(table, key, row)
-                except (AssertionError, TypeError, ValueError):  # The row of an unknown network may be anything.
+                except AssertionError, TypeError, ValueError:  # The row of an unknown network may be anything.
                     raise PeerFault(f"a row of {Table(table).name} cannot be read", code="malformed") from None
 
     def _add_row(self, table: int, key: bytes, row: bytes) -> None:

@@ -128,7 +128,7 @@ def prove_range(halves: Sequence[HalfAmountWitness], commitments: bytes) -> byte
     bits = [half.value >> k & 1 for half in halves for k in range(HALF_BITS)]
     by_bit, bases = _range_proof_bases()
     a = reduce(add, (pair[bit] for pair, bit in zip(by_bit, bits, strict=True)), multiply(alpha, _blinding_generator()))
-    s = reduce(add, map(multiply, s_l + s_r, bases), multiply(rho, _blinding_generator()))
+    s = reduce(add, map(multiply, s_l + s_r, bases, strict=False), multiply(rho, _blinding_generator()))
     proof = _append_points(transcript, A=a, S=s)
     y, z = transcript.challenge(b"y"), transcript.challenge(b"z")
 
@@ -139,8 +139,11 @@ def prove_range(halves: Sequence[HalfAmountWitness], commitments: bytes) -> byte
     # l(X) = l_0 + s_L X and r(X) = r_0 + r_1 X. Both values of a bit are worked out, and the bit only selects.
     l_0 = [(scalar(-z), scalar(1 - z))[bit] for bit in bits]
     r_0 = [(scalar(p * (z - 1) + w), scalar(p * z + w))[bit] for bit, p, w in zip(bits, y_powers, weights, strict=True)]
-    r_1 = list(map(scalar_multiply, s_r, map(scalar, y_powers)))
-    t_1, t_2 = scalar_sum(map(scalar_multiply, l_0 + s_l, r_1 + r_0)), scalar_sum(map(scalar_multiply, s_l, r_1))
+    r_1 = list(map(scalar_multiply, s_r, map(scalar, y_powers), strict=False))
+    t_1, t_2 = (
+        scalar_sum(map(scalar_multiply, l_0 + s_l, r_1 + r_0, strict=False)),
+        scalar_sum(map(scalar_multiply, s_l, r_1, strict=False)),
+    )
     proof += _append_points(transcript, T_1=commit(t_1, tau_1), T_2=commit(t_2, tau_2))
     x = scalar(transcript.challenge(b"x"))
 
@@ -150,7 +153,7 @@ def prove_range(halves: Sequence[HalfAmountWitness], commitments: bytes) -> byte
         scalar_multiply(scalar(power), half.blinder) for power, half in zip(z_powers, halves, strict=True)
     )
     for label, value in (
-        (b"t_x", scalar_sum(map(scalar_multiply, left, right))),
+        (b"t_x", scalar_sum(map(scalar_multiply, left, right, strict=False))),
         (b"t_x_blinding", scalar_add(blinders, scalar_multiply(x, scalar_add(tau_1, scalar_multiply(x, tau_2))))),
         (b"e_blinding", scalar_add(alpha, scalar_multiply(x, rho))),
     ):

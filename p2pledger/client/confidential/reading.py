@@ -37,7 +37,7 @@ def pool_of(pools: dict[bytes, PoolLine], asset: bytes) -> PoolLine:
     return pools[asset]
 
 
-async def note_pages(client: Client, asset: bytes) -> AsyncGenerator[Viewed[Notes], None]:
+async def note_pages(client: Client, asset: bytes) -> AsyncGenerator[Viewed[Notes]]:
     """Yield all pages of a pool's unspent notes. Blocks may come between them."""
     after = b""
     while True:

@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -62,7 +62,6 @@ from p2pledger.primitives.responses.confidential import PoolLine
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 
-_T = TypeVar("_T")
 _INCOME_POLL_S: Final = 0.5
 _PAUSE_S: Final = 0.25
 _CONFLICT_CODES: Final = frozenset({"unknown_note", "stale_pool_key", "expired", "leg_expired"})
@@ -324,9 +323,9 @@ class Wallet:
 
     # One payment ------------------------------------------------------------------------------------------------------
 
-    async def _retry_transient(
-        self, attempt: Callable[[], Awaitable[_T]], timeout_s: float, once: str, why: str = ""
-    ) -> _T:
+    async def _retry_transient[T](
+        self, attempt: Callable[[], Awaitable[T]], timeout_s: float, once: str, why: str = ""
+    ) -> T:
         """Repeat an attempt as long as its failures are transient."""
         is_first = True
         with trio.move_on_after(timeout_s):

@@ -175,7 +175,7 @@ def decode_values(parameters: Sequence[Parameter], data: bytes) -> tuple[Any, ..
         if _encoding_end(parameters, data, 0) != len(data):
             return None
         values = decode([each.coded_as for each in parameters], data)
-    except (DecodingError, ValueError, OverflowError):
+    except DecodingError, ValueError, OverflowError:
         return None
     return values if encode_values(parameters, values) == data else None
 

@@ -24,7 +24,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from json import JSONDecodeError
 from operator import length_hint
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.client.programs.interface import AbiEntry, Interface, Parameter, decode_values, encode_values
@@ -46,7 +46,7 @@ from p2pledger.primitives.text.typed_times import read_day, read_time
 
 SCALED_UNITS: Final = ("price", "rate", "time")
 """The units that are not assets."""
-Arguments: TypeAlias = Mapping[str, Any] | Sequence[Any]
+type Arguments = Mapping[str, Any] | Sequence[Any]
 """A function's arguments: a mapping by name, or a sequence in the order of the parameters."""
 
 _FIXED_POINT_DECIMALS: Final = 18

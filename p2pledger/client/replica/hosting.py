@@ -6,22 +6,20 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
-from typing import Generic, TypeVar
 
 import anyio
 
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.replica.entries import ReplicaStopped
-from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, closed_error
+from p2pledger.client.replica.replica import LoopBridge, Replica, closed_error
+from p2pledger.client.replica.state import StateMachine
 from p2pledger.engine.rpc.connection import ConnectionLost
-
-_T = TypeVar("_T")
 
 
 def closing_bridge(ledger: Ledger) -> LoopBridge:
     """Return the bridge of a replica in the ledger's thread. Closing the ledger closes the replica, without failure."""
 
-    async def call_directly(call: Callable[[], Awaitable[_T]]) -> _T:
+    async def call_directly[T](call: Callable[[], Awaitable[T]]) -> T:
         try:
             return await call()
         except ConnectionLost:
@@ -32,7 +30,7 @@ def closing_bridge(ledger: Ledger) -> LoopBridge:
     return call_directly
 
 
-class ReplicaHost(Generic[MachineT]):
+class ReplicaHost[MachineT: StateMachine]:
     """``run`` holds the replica's block open until ``stop``. Create and use it on the replica's event loop."""
 
     def __init__(self, opening: AbstractAsyncContextManager[Replica[MachineT]]) -> None:
@@ -78,7 +76,7 @@ class ReplicaHost(Generic[MachineT]):
 
 
 @asynccontextmanager
-async def host_in_asyncio(
+async def host_in_asyncio[MachineT: StateMachine](
     opening: AbstractAsyncContextManager[Replica[MachineT]], bridge: LoopBridge
 ) -> AsyncIterator[Replica[MachineT]]:
     """Run a replica on this loop. A failure cancels the block, unless the task that entered it has ended."""

@@ -21,7 +21,7 @@ from hashlib import sha256
 from itertools import chain
 from pathlib import Path
 from types import TracebackType, UnionType
-from typing import Final, Generic, Literal, Protocol, Required, TypedDict, TypeVar
+from typing import Final, Literal, Protocol, Required, TypedDict
 from weakref import WeakValueDictionary
 
 import anyio
@@ -53,9 +53,6 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedge
 from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG, MAX_DATA_BYTES
 from p2pledger.primitives.reasons import Reason
 
-_T = TypeVar("_T")
-MachineT = TypeVar("MachineT", bound=StateMachine)
-
 _LIGHT_CLIENT_FILE: Final = "validators.light"
 _MAX_SAVE_TIME_FRACTION: Final = 0.05
 """The maximum fraction of the event loop's time that is spent on saving snapshots."""
@@ -68,7 +65,7 @@ _used_machines: Final = WeakValueDictionary[int, StateMachine]()
 
 
 class LoopBridge(Protocol):
-    def __call__(self, call: Callable[[], Awaitable[_T]], /) -> Awaitable[_T]: ...
+    def __call__[T](self, call: Callable[[], Awaitable[T]], /) -> Awaitable[T]: ...
 
 
 class Options(TypedDict, total=False):
@@ -168,7 +165,7 @@ class _Waiter:
     result: Result | None = None
 
 
-class Replica(Generic[MachineT]):
+class Replica[MachineT: StateMachine]:
     """A running replica, from ``replicate``. Any number of tasks of one event loop may share it."""
 
     def __init__(
@@ -299,14 +296,14 @@ class Replica(Generic[MachineT]):
             await self._wait_until(lambda: self.position >= position)
         return self.machine
 
-    async def query(
+    async def query[T](
         self,
-        select: Callable[[MachineT], _T],
+        select: Callable[[MachineT], T],
         *,
         linearizable: bool = False,
         min_position: int = 0,
         timeout_s: float = _TIMEOUT_S,
-    ) -> _T:
+    ) -> T:
         """Call ``select`` with the machine between two entries, and return a deep copy of its result.
 
         ``select`` must not change the machine. ``linearizable`` first waits as ``read`` does, and ``min_position`` as
@@ -597,7 +594,7 @@ def _claim_machine(machine: StateMachine) -> None:
 
 
 @asynccontextmanager
-async def open_replica(
+async def open_replica[MachineT: StateMachine](
     ledger: Ledger, bridge: LoopBridge, machine: MachineT, settings: Settings
 ) -> AsyncIterator[Replica[MachineT]]:
     _claim_machine(machine)

@@ -17,7 +17,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from hashlib import sha256
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
 from p2pledger.primitives.bounded_map import BoundedMap
@@ -41,7 +41,7 @@ _UNVERSIONED_FORMAT: Final = 1
 _VERSIONED_FORMAT: Final = 2
 MAX_VERSION: Final = 2**64 - 1
 
-Migrations: TypeAlias = Mapping[int, Callable[[bytes], bytes]]
+type Migrations = Mapping[int, Callable[[bytes], bytes]]
 
 
 class StateMachine(Protocol):

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.engine.directory.application_libraries import require_deployable, require_libraries
 from p2pledger.engine.directory.application_sources import collect_source, read_source
@@ -29,9 +29,9 @@ from p2pledger.primitives.responses.releases import MAX_REPORTED_APPLICATIONS
 
 APPLICATION_FOLDER: Final = "application"
 
-ApplicationSource: TypeAlias = str | os.PathLike[str] | type[Application] | ApplicationCode
+type ApplicationSource = str | os.PathLike[str] | type[Application] | ApplicationCode
 """An application as users name it: ``"FILE:CLASS"``, ``"FOLDER:CLASS"``, or the class."""
-Applications: TypeAlias = ApplicationSource | Sequence[ApplicationSource] | None
+type Applications = ApplicationSource | Sequence[ApplicationSource] | None
 """None, one or several versions of an application."""
 
 
@@ -59,7 +59,7 @@ def read_applications(given: Applications) -> list[ApplicationCode]:
 def _file_of(kind: type) -> Path:
     try:
         path = Path(inspect.getfile(kind))
-    except (TypeError, OSError):
+    except TypeError, OSError:
         path = None
     if path is None or not path.is_file() or kind.__qualname__ != kind.__name__:
         why = "each node loads it from a copy of that file"

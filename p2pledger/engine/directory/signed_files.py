@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, ClassVar, Final, Self, TypeVar
+from typing import Any, ClassVar, Final, Self
 
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -17,7 +17,6 @@ from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.text.saved_text import parse_json_file, require_integer
 
 _MAX_BYTES: Final = 1_048_576
-ProposalT = TypeVar("ProposalT")
 
 
 class SignedProposal(ABC):
@@ -62,7 +61,7 @@ def write_proposal(path: Path, values: Mapping[str, Any], *, fresh: bool = False
         raise InvalidInput("the proposal cannot be written", where=str(path), why=why, code="not_written") from None
 
 
-def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> ProposalT:
+def read_proposal[ProposalT](path: Path, schema: str, make: Callable[[Any], ProposalT]) -> ProposalT:
     """Read a proposal file, and convert its JSON object with ``make``. Raises BadConfiguration if it is invalid."""
     try:
         with path.open("rb") as file:

@@ -24,7 +24,7 @@ def load_validators(directory: Path) -> Validators | None:
         values = parse_json(read_bounded(directory / VALIDATORS_FILE))
         seats = [Validator(bytes.fromhex(key), int(weight), str(name)) for key, weight, name in values["validators"]]
         return Validators.of(int(values["epoch"]), seats)
-    except (OSError, KeyError, TypeError, ValueError, P2PLedgerError):
+    except OSError, KeyError, TypeError, ValueError, P2PLedgerError:
         return None
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.chain.messages import Addresses, Message
 from p2pledger.primitives.deferred import dataclass
@@ -13,7 +13,7 @@ MAX_ITEMS: Final = 4_096
 """The maximum length of a list in one message."""
 MAX_LINK_BYTES: Final = 48
 """A key, and a ``run_id`` in hexadecimal."""
-StreamId: TypeAlias = Annotated[bytes, within(40, 40)]
+StreamId = Annotated[bytes, within(40, 40)]
 """An origin's key, followed by its ``run_id``."""
 
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.engine.gossip.dialling import Address, DialTarget
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
@@ -24,7 +24,6 @@ from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerErro
 from p2pledger.primitives.hashing import GOSSIP_NETWORK_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
 
-_T = TypeVar("_T")
 _WARN_EVERY_S: Final = 10.0
 _CONFIRM_TIMEOUT_MS: Final = 10_000
 """How long a stopping node waits without progress. A peer may pause for 5 s because of a stalled peer of its own."""
@@ -202,7 +201,7 @@ class Driver:
                 self.loop.notify(self.transport.mark_confirmed)
         return effects
 
-    def _run_callback(self, name: str, callback: Callable[[_T], object], argument: _T) -> bool:
+    def _run_callback[T](self, name: str, callback: Callable[[T], object], argument: T) -> bool:
         """Call one of the application's callbacks, and return its boolean result.
 
         An exception is logged and counts as False, since a peer's message must not be able to crash the node.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from hashlib import sha256
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.engine.gossip.control import CONTROL_TYPES, Evict, Goodbye
 from p2pledger.engine.gossip.streams import WINDOW_MS
@@ -34,7 +34,6 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
-_T = TypeVar("_T")
 KEY_BYTES: Final = 32
 TICK_MS: Final = 100
 LEFT: Final = "left"
@@ -170,7 +169,7 @@ class Links:
         self._random = (self._random * 6364136223846793005 + 1442695040888963407) % 2**64
         return self._random * limit >> 64
 
-    def shuffle(self, items: Iterable[_T]) -> list[_T]:
+    def shuffle[T](self, items: Iterable[T]) -> list[T]:
         return sorted(items, key=lambda _: self.random_below(2**30))
 
     def ping(self, key: bytes) -> None:

@@ -11,15 +11,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import asynccontextmanager, suppress
 from contextvars import copy_context
-from typing import TypeVar
 
 import trio
 from anyio.from_thread import start_blocking_portal
 
 from p2pledger.engine.network.transport.opening import HANDSHAKE_TIMEOUT_S
 from p2pledger.engine.rpc.background import background_tasks
-
-_T = TypeVar("_T")
 
 
 class TrioLoop:
@@ -46,11 +43,11 @@ class TrioLoop:
         """Schedule a function of the transport, from the application's loop."""
         function()
 
-    async def call(self, function: Callable[[], _T]) -> _T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         """Call a function on the application's loop, from the transport. It runs even if the wait is cancelled."""
         return function()
 
-    def call_blocking(self, function: Callable[[], _T]) -> _T:
+    def call_blocking[T](self, function: Callable[[], T]) -> T:
         """Like ``call``, for a handshake, which cannot await.
 
         Raises TimeoutError if the application's loop is blocked.
@@ -94,17 +91,17 @@ class AsyncioLoop:
         with suppress(trio.RunFinishedError):
             self._token.run_sync_soon(function)
 
-    async def call(self, function: Callable[[], _T]) -> _T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         future, done = self._start(function), trio.Event()
         future.add_done_callback(lambda _: self.notify(done.set))
         await done.wait()
         return future.result()
 
-    def call_blocking(self, function: Callable[[], _T]) -> _T:
+    def call_blocking[T](self, function: Callable[[], T]) -> T:
         return self._start(function).result(HANDSHAKE_TIMEOUT_S)
 
-    def _start(self, function: Callable[[], _T]) -> Future[_T]:
-        future: Future[_T] = Future()
+    def _start[T](self, function: Callable[[], T]) -> Future[T]:
+        future: Future[T] = Future()
 
         def run() -> None:
             try:

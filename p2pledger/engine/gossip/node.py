@@ -280,7 +280,7 @@ async def listen(
             driver.wake_transport()
             try:
                 yield Node(driver, host, keypair.public_key)
-            except (Exception, SystemExit):
+            except Exception, SystemExit:
                 await driver.finish()
                 raise
             await driver.finish()

@@ -14,7 +14,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from heapq import heappop, heappush
 from itertools import count
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -25,7 +25,7 @@ from p2pledger.engine.network.transport.session import Session
 _SESSION_BYTES: Final = 131_072
 """The session gets further frames while its queue is shorter."""
 _CONTROL: Final = b"control"
-Frame: TypeAlias = tuple[bytes, bytes]
+type Frame = tuple[bytes, bytes]
 """A payload, and its frame."""
 
 

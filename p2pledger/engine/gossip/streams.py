@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.engine.gossip.duplicates import MAX_RUNS, DuplicateFilter, ReceivedSequences
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES
@@ -35,7 +35,7 @@ _MARK_INTERVAL_MS: Final = 1_000
 LONG_AGO_MS: Final = -(2**48)
 _MAX_REJECTIONS: Final = 65_536
 
-StoredEnvelope: TypeAlias = tuple[Sequence[int], int, int, bytes]
+type StoredEnvelope = tuple[Sequence[int], int, int, bytes]
 """The numbers of an envelope's messages, the number after the last, the time of its arrival, and its encoding."""
 _END: Final = itemgetter(1)
 _ARRIVED_MS: Final = itemgetter(2)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import chain
 from threading import Lock
 from time import monotonic
-from typing import Final, Generic, Self, TypeVar
+from typing import Final, Self
 
 import anyio
 import anyio.lowlevel
@@ -16,7 +16,6 @@ from p2pledger.engine.gossip.envelope import Message
 from p2pledger.engine.gossip.mesh import PeerEvent
 from p2pledger.primitives.errors import InvalidInput
 
-_T = TypeVar("_T")
 MAX_QUEUE_BYTES: Final = 64 * 1_048_576
 _YIELD_INTERVAL_S: Final = 0.1
 """How long a subscriber may take queued messages without yielding to other tasks.
@@ -42,13 +41,13 @@ class Signal:
             self._event = None
 
 
-class Inbox(Generic[_T]):
+class Inbox[T]:
     """The bounded queue of a subscription. Any thread may ``take`` from it, and the rest runs on the node's loop."""
 
     def __init__(self, max_items: int, check_loop: Callable[[], None]) -> None:
         self._max_items = max_items
         self._check_loop = check_loop
-        self._items: deque[tuple[_T, int]] = deque()
+        self._items: deque[tuple[T, int]] = deque()
         self._size_bytes = 0
         self._lock = Lock()
         self._changed = Signal()
@@ -57,7 +56,7 @@ class Inbox(Generic[_T]):
         self._failure: Exception | None = None
         self.missed = 0
 
-    def put(self, item: _T, size_bytes: int) -> int:
+    def put(self, item: T, size_bytes: int) -> int:
         """Queue an item, and return how many old ones were dropped for it."""
         dropped = 0
         with self._lock:
@@ -70,7 +69,7 @@ class Inbox(Generic[_T]):
         self.missed += dropped
         return dropped
 
-    def take(self) -> _T | None:
+    def take(self) -> T | None:
         with self._lock:
             if not self._items:
                 return None
@@ -90,7 +89,7 @@ class Inbox(Generic[_T]):
             self._check_loop()
             await self._changed.wait()
 
-    async def get(self, wait: Callable[[], Awaitable[None]]) -> _T | None:
+    async def get(self, wait: Callable[[], Awaitable[None]]) -> T | None:
         """Return the next item, or None after the last. ``wait`` runs the method ``wait`` on the node's loop."""
         if self._items and monotonic() > self._next_yield_s:
             await anyio.lowlevel.checkpoint()
@@ -139,11 +138,11 @@ class Subscriptions:
             inbox.close(failure)
 
 
-class InboxReader(Generic[_T]):
+class InboxReader[T]:
     """The application's end of an inbox."""
 
     def __init__(
-        self, inbox: Inbox[_T], unsubscribe: Callable[[], None], wait: Callable[[], Awaitable[None]] | None = None
+        self, inbox: Inbox[T], unsubscribe: Callable[[], None], wait: Callable[[], Awaitable[None]] | None = None
     ) -> None:
         self._inbox = inbox
         self._unsubscribe = unsubscribe
@@ -154,7 +153,7 @@ class InboxReader(Generic[_T]):
         """How many messages were dropped because the queue was full. The oldest are dropped first."""
         return self._inbox.missed
 
-    async def receive(self) -> _T:
+    async def receive(self) -> T:
         """Wait for the next message. Raises InvalidInput ``closed`` if none can come."""
         message = await self._inbox.get(self._wait)
         if message is None:
@@ -168,7 +167,7 @@ class InboxReader(Generic[_T]):
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> _T:
+    async def __anext__(self) -> T:
         message = await self._inbox.get(self._wait)
         if message is None:
             raise StopAsyncIteration

@@ -22,7 +22,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import inf
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, NamedTuple, Protocol
 
 import trio
 
@@ -50,7 +50,7 @@ _PUSH_LIMIT_BYTES: Final = 48 * _MIB
 _QUEUE_LIMIT_BYTES: Final = (_PUSH_LIMIT_BYTES + WINDOW_BYTES) * 4 // 3
 """A peer that is awaited may also fetch a whole window. A quarter remains for control messages."""
 _RECENT_ENVELOPES: Final = 16
-_Lane: TypeAlias = tuple[int, bytes]
+type _Lane = tuple[int, bytes]
 """A session's number, and a lane of its outbox."""
 _SHORT_QUEUE_BYTES: Final = 262_144
 _WRITER_TURN_S: Final = 0.02

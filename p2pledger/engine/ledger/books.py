@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from heapq import merge
 from operator import itemgetter
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, Protocol, Self, TypeVar, cast
+from typing import Any, ClassVar, Final, Protocol, Self, cast
 
 from p2pledger import core
 from p2pledger.engine.ledger.descending import PAGE_ROWS, Page, iterate_descending
@@ -72,7 +72,6 @@ class Row(Protocol):
     def decode(cls, row: bytes, /) -> Self: ...
 
 
-RowT = TypeVar("RowT", bound=Row)
 _REPORTED_TABLES: Final = frozenset({Table.INSTRUCTIONS, Table.OFFERS, Table.PAYMENTS, Table.ORDERS, Table.ESCROWS})
 
 
@@ -147,7 +146,7 @@ def _encode_entry(entry: Row | bytes) -> bytes:
     return entry if isinstance(entry, bytes) else entry.encode()
 
 
-def _entry_as_row(kind: type[RowT], entry: JournalEntry) -> RowT | None:
+def _entry_as_row[RowT: Row](kind: type[RowT], entry: JournalEntry) -> RowT | None:
     """Convert a row to this class. A table may be read with a different row class than it was written with."""
     if type(entry) is bytes:
         return decode_row(kind, entry)
@@ -157,7 +156,7 @@ def _entry_as_row(kind: type[RowT], entry: JournalEntry) -> RowT | None:
 
 
 @accelerate("decode_any", dict(_DECODERS))
-def decode_row(kind: type[RowT], stored: bytes) -> RowT:
+def decode_row[RowT: Row](kind: type[RowT], stored: bytes) -> RowT:
     """Decode a row of the state. Raise BrokenState if it is invalid."""
     decode: Callable[[bytes], RowT] = _DECODERS.get(kind, kind.decode)
     try:
@@ -265,7 +264,7 @@ class Books:
         journal[key] = row
 
     @accelerate("get", decode_row)
-    def row(self, kind: type[RowT], key: bytes) -> RowT | None:
+    def row[RowT: Row](self, kind: type[RowT], key: bytes) -> RowT | None:
         """Return the decoded row with this key in the table of ``kind``, or None. Own writes are visible."""
         journal = self._journal.get(kind.table)
         if journal is not None:
@@ -284,7 +283,7 @@ class Books:
         return row
 
     @accelerate("numbered", decode_row)
-    def numbered_rows(self, kind: type[RowT], prefix: bytes) -> list[RowT]:
+    def numbered_rows[RowT: Row](self, kind: type[RowT], prefix: bytes) -> list[RowT]:
         """Return the rows whose keys are a prefix and the numbers 0, 1, ... in four bytes, up to the first gap."""
         rows: list[RowT] = []
         while (row := self.row(kind, prefix + len(rows).to_bytes(4))) is not None:
@@ -292,11 +291,13 @@ class Books:
         return rows
 
     @accelerate("put")
-    def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
+    def put[RowT: Row](self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
         """Write a typed row to the journal. None deletes the row."""
         self._write_journal(kind.table, key, row)
 
-    def rows(self, kind: type[RowT], prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, RowT]]:
+    def rows[RowT: Row](
+        self, kind: type[RowT], prefix: bytes = b"", after: bytes | None = None
+    ) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) of a kind with this prefix and after ``after``, in key order, including own writes.
 
         The state is read page by page, so stopping early is cheap. Deletions and changes during the iteration are seen;
@@ -321,7 +322,7 @@ class Books:
             if (row := _entry_as_row(kind, journal[key])) is not None:
                 yield key, row
 
-    def rows_descending(
+    def rows_descending[RowT: Row](
         self, kind: type[RowT], prefix: bytes, before: bytes | None, on_read: Callable[[Page], None]
     ) -> Iterator[tuple[bytes, RowT]]:
         """Like ``rows``, from the greatest key below ``before`` down. ``on_read`` gets each page that it reads."""

@@ -11,10 +11,10 @@ An application pays for these reads, so their sequence is part of the rules.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 PAGE_ROWS: Final = 16
-Page: TypeAlias = list[tuple[bytes, bytes]]
+type Page = list[tuple[bytes, bytes]]
 
 
 def iterate_descending(read: Callable[[bytes | None], Page], last_key: bytes) -> Iterator[tuple[bytes, bytes]]:

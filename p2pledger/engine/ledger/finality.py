@@ -42,7 +42,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
@@ -117,7 +117,7 @@ class TrustAnchor:
         return any(header.id in (each.id, each.parent) for each in restart_headers(self.genesis))
 
 
-TrustedGenesis: TypeAlias = bytes | str | Genesis | TrustAnchor | None
+TrustedGenesis = bytes | str | Genesis | TrustAnchor | None
 """The genesis that a verifier trusts: its hash, as bytes or in hexadecimal, or the genesis itself, also in an anchor.
 
 The genesis itself also lets the verifier accept files from before a restart of the network.

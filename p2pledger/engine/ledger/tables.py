@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum
 from types import MappingProxyType
-from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Self
 
 from p2pledger import core
 from p2pledger.primitives.accelerators import accelerate
@@ -126,7 +126,7 @@ NOBODY: Final = bytes(32)
 _REPLAY_WITH_RULE_PREFIX: Final = b"\x95\x02"
 """The first bytes of a REPLAY row that has a rule's name."""
 _REPLAY_WITH_RUNS_PREFIX: Final = b"\x96\x03"
-StoredRun: TypeAlias = tuple[str, int, int, bytes, int, bytes]
+StoredRun = tuple[str, int, int, bytes, int, bytes]
 """The fields of a ``RunReceipt``."""
 
 

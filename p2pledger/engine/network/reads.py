@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.freshness import Freshness
@@ -27,7 +27,7 @@ _MAX_WAITING_BYTES: Final = 4 * 1_048_576
 _QUERY_OVERHEAD_BYTES: Final = 512
 """The bytes charged for a waiting query in addition to its frame."""
 
-AnswerMarker: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
+type AnswerMarker = Callable[[Answer], Answer | MarkedAnswer]
 """A function that adds the staleness mark to an answer."""
 
 

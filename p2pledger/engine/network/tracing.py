@@ -95,7 +95,7 @@ def parse_trace(text: str, *, where: str = "") -> Trace:
                     bytes.fromhex(block),
                 )
             )
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             raise BadConfiguration("a line of a trace is damaged", where=where, why=f"line {number}") from None
     return Trace(name, bytes.fromhex(key), tuple(moments), is_full)
 

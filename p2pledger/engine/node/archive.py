@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from p2pledger import core
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import NodeStopped
 
-_K = TypeVar("_K")
-OnFinal: TypeAlias = Callable[[Block, "core.Version", Outcome, Sequence["core.Columns"]], None]
+type OnFinal = Callable[[Block, "core.Version", Outcome, Sequence["core.Columns"]], None]
 """Gets a final block that was executed, the state before it, its outcome and its batches."""
 
 
@@ -22,7 +21,7 @@ class Damaged(NodeStopped):
     code = "damaged_store"
 
 
-def read_if_intact(read: Callable[[_K], bytes | None], key: _K) -> bytes | None:
+def read_if_intact[K](read: Callable[[K], bytes | None], key: K) -> bytes | None:
     """Read a record, and return None if it is damaged."""
     try:
         return read(key)

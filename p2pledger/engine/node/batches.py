@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import field
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.chain.parameters import Parameters, limits_of
@@ -30,7 +30,7 @@ _SIGNATURE_HEAD: Final = b"\xc4\x40"
 _SIGNATURE_TAIL_BYTES: Final = 66
 """A signed batch ends with its signature: 2 bytes of MessagePack head and 64 of signature."""
 
-Sender: TypeAlias = bytes | int
+Sender = bytes | int
 """The owner of one fair share of a node's queues: a member with all its sessions, or else a single client."""
 
 

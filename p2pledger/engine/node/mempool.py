@@ -266,7 +266,7 @@ class Mempool:
             sender, queue = next(iter(self._queue.items()))
             first = len(queue[0].transactions[0]), queue[0].signatures[0], sum(queue[0].works[:1])
             turn = [max(limit // len(self._queue), least) for limit, least in zip(whole, first, strict=True)]
-            allowed = list(map(min, turn, room)) if taken else turn
+            allowed = list(map(min, turn, room, strict=False)) if taken else turn
             groups = _pop_within(queue, *allowed)
             size_bytes = sum(group.size_bytes for group in groups)
             room = [room[0] - size_bytes, room[1] - _total(groups, "signatures"), room[2] - _total(groups, "works")]

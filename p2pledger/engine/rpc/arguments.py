@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, 
 from functools import cache, partial, wraps
 from inspect import Signature, signature, unwrap
 from types import SimpleNamespace
-from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, TypeAliasType, get_args, get_origin, get_type_hints
 
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import NO_KEY, require_key
@@ -20,13 +20,11 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.schemas import Operation
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 _MAX_SHOWN_CHARACTERS: Final = 60
 """The most characters of an invalid value that an error message shows."""
 
 
-def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
+def checks_arguments[**P, T](method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Decorate a method so that an argument that violates its annotation raises RequestFailed ``bad_arguments``.
 
     Schema types such as ``Account`` give the length in bytes. The method checks unions itself. It gets
@@ -38,7 +36,7 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     def parameter_checkers() -> tuple[Signature, dict[str, Any], list[str], set[str]]:
         """Read the annotations at the first call. The return type is omitted, so it need not be imported."""
         parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
-        holder = SimpleNamespace(__annotations__=parameters)
+        holder = SimpleNamespace(__annotations__=parameters, __type_params__=method.__type_params__)
         known = signature(method)
         positional = [name for name, each in known.parameters.items() if each.kind < each.VAR_POSITIONAL]
         hints = get_type_hints(holder, unwrap(method).__globals__, include_extras=True)
@@ -46,7 +44,7 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
         return known, checkers, positional, {name for name, check in checkers.items() if not check("")}
 
     @wraps(method)
-    async def check_and_call(*given: _P.args, **named: _P.kwargs) -> _T:
+    async def check_and_call(*given: P.args, **named: P.kwargs) -> T:
         known, checkers, positional, takes_text = parameter_checkers()
         for name, value in (*zip(positional, given, strict=False), *named.items()):
             if name == "once":
@@ -71,18 +69,20 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     return check_and_call
 
 
-def _call_converted(call: Callable[..., _T], given: Iterable[object], named: Mapping[str, object]) -> _T:
+def _call_converted[T](call: Callable[..., T], given: Iterable[object], named: Mapping[str, object]) -> T:
     converted = {name: value if value is NO_KEY else convert_argument(value) for name, value in named.items()}
     return call(*map(convert_argument, given), **converted)
 
 
-def copy_signature(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
+def copy_signature[**P, T](model: Callable[P, Coroutine[Any, Any, T]]) -> Callable[[Callable[..., T]], Callable[P, T]]:
     """Give a blocking wrapper the parameters of ``model``, for type checkers."""
     return lambda blocking: blocking
 
 
 def _checker(hint: Any) -> Callable[[Any], str]:
     """Return a function that describes the expected type, if a value does not match the annotation."""
+    if isinstance(hint, TypeAliasType):
+        return _checker(hint.__value__)
     if get_origin(hint) is Annotated:
         hint, *marks = get_args(hint)
         if hint is bytes and (widths := [mark.width for mark in marks if hasattr(mark, "width")]):

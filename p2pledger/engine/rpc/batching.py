@@ -9,29 +9,27 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
 from p2pledger.engine.rpc.connection import Connection
 
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 MAX_QUEUED: Final = 4_096
 """The maximum number of queued calls. Further ones wait for room."""
 MAX_BYTES: Final = 65_536
 """The maximum size of a shared request. A larger call gets its own request."""
 
 
-class _Call(Generic[_Item, _Result]):
+class _Call[Item, Result]:
     """A waiting task. Parking it directly is cheaper than a ``trio.Event``."""
 
     __slots__ = ("is_waiting", "items", "results", "size_bytes", "task")
 
-    def __init__(self, items: Sequence[_Item], size_bytes: int) -> None:
+    def __init__(self, items: Sequence[Item], size_bytes: int) -> None:
         self.items, self.size_bytes = items, size_bytes
         self.task, self.is_waiting = trio.lowlevel.current_task(), True
-        self.results: Sequence[_Result] | Exception | None = None
+        self.results: Sequence[Result] | Exception | None = None
 
     def abort(self, _: object) -> trio.lowlevel.Abort:
         self.is_waiting = False
@@ -44,7 +42,7 @@ class _Call(Generic[_Item, _Result]):
             trio.lowlevel.reschedule(self.task)
 
 
-class Batcher(Generic[_Item, _Result]):
+class Batcher[Item, Result]:
     """Combines calls into requests.
 
     ``send`` returns a result for each item, and runs in a task that no caller can cancel.
@@ -56,19 +54,19 @@ class Batcher(Generic[_Item, _Result]):
     def __init__(
         self,
         connection: Connection,
-        send: Callable[[list[_Item]], Awaitable[Sequence[_Result]]],
+        send: Callable[[list[Item]], Awaitable[Sequence[Result]]],
         *,
         max_items: int,
         max_in_flight: int,
-        linger: Callable[[list[_Item], Sequence[_Result]], Awaitable[None]] | None = None,
+        linger: Callable[[list[Item], Sequence[Result]], Awaitable[None]] | None = None,
     ) -> None:
         self._connection, self._send, self._linger = connection, send, linger
         self._max_items, self._max_in_flight = max_items, max_in_flight
-        self._queue: deque[_Call[_Item, _Result]] = deque()
+        self._queue: deque[_Call[Item, Result]] = deque()
         self._queue_waiters = trio.lowlevel.ParkingLot()
         self._sender_count = 0
 
-    async def run(self, items: Sequence[_Item], size_bytes: int) -> Sequence[_Result]:
+    async def run(self, items: Sequence[Item], size_bytes: int) -> Sequence[Result]:
         """Return the results of these items, or raise the error of their request."""
         self._connection.check_loop()
         while len(self._queue) >= MAX_QUEUED:
@@ -78,7 +76,7 @@ class Batcher(Generic[_Item, _Result]):
             if not self._connection.start_task(self._send_queued):
                 return await self._send(list(items))
             self._sender_count += 1
-        call: _Call[_Item, _Result] = _Call(items, size_bytes)
+        call: _Call[Item, Result] = _Call(items, size_bytes)
         self._queue.append(call)
         try:
             await trio.lowlevel.wait_task_rescheduled(call.abort)
@@ -90,8 +88,8 @@ class Batcher(Generic[_Item, _Result]):
             raise call.results
         return call.results
 
-    def _pop_batch(self) -> list[_Call[_Item, _Result]]:
-        calls: list[_Call[_Item, _Result]] = []
+    def _pop_batch(self) -> list[_Call[Item, Result]]:
+        calls: list[_Call[Item, Result]] = []
         count = size_bytes = 0
         while self._queue:
             call = self._queue[0]
@@ -105,7 +103,7 @@ class Batcher(Generic[_Item, _Result]):
         return calls
 
     async def _send_queued(self) -> None:
-        calls: list[_Call[_Item, _Result]] = []
+        calls: list[_Call[Item, Result]] = []
         try:
             while calls := self._pop_batch():
                 items = [item for call in calls for item in call.items]
@@ -130,11 +128,11 @@ class Batcher(Generic[_Item, _Result]):
             self._queue_waiters.unpark_all()
 
 
-async def _wake_after(
-    calls: Sequence[_Call[_Item, _Result]],
-    linger: Callable[[list[_Item], Sequence[_Result]], Awaitable[None]],
-    items: list[_Item],
-    results: Sequence[_Result],
+async def _wake_after[Item, Result](
+    calls: Sequence[_Call[Item, Result]],
+    linger: Callable[[list[Item], Sequence[Result]], Awaitable[None]],
+    items: list[Item],
+    results: Sequence[Result],
 ) -> None:
     try:
         await linger(items, results)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import field, replace
 from functools import partial
 from itertools import count
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import trio
 
@@ -77,9 +77,6 @@ class RequestFailed(InvalidInput):
     """The node answered with an error code, such as ``unknown_account``, ``bad_arguments`` or ``not_ready``."""
 
     code = "request_failed"
-
-
-_ConnectionT = TypeVar("_ConnectionT", bound="Connection")
 
 
 @dataclass(frozen=True, slots=True)
@@ -337,7 +334,7 @@ class Connection:
             self._first_height = min(self._first_height, height)
         self.key_replacements.trusted_until_s.clear()
 
-    async def open_secondary(self, kind: type[_ConnectionT], place: Endpoint) -> _ConnectionT:
+    async def open_secondary[ConnectionT: Connection](self, kind: type[ConnectionT], place: Endpoint) -> ConnectionT:
         """Open a second session with the same identity, which ends with this client.
 
         Raises CannotConnect, NodeRefused, or ConnectionLost if the client is closed.

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from math import inf
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol
 
 import trio
 
@@ -60,8 +60,7 @@ _RECONNECT_BACKOFF_S: Final = Backoff(0.02, _SEARCH_PAUSE_S)
 _DISCOVERY_INTERVAL_S: Final = 60.0
 _MAX_SESSION_LOSSES: Final = 3
 """The maximum number of reconnections for one read, since a node may accept each session and then drop it."""
-_T = TypeVar("_T")
-_Answer: TypeAlias = Answer | MarkedAnswer
+type _Answer = Answer | MarkedAnswer
 _are_reads_private: ContextVar[bool] = ContextVar("are_reads_private", default=False)
 
 
@@ -344,13 +343,13 @@ class Failover(Connection):
                 await self.discover_endpoints(node)
 
 
-async def read_with_retry(
+async def read_with_retry[T](
     clients: Sequence[Connection],
-    query: Callable[[], Awaitable[_T]],
+    query: Callable[[], Awaitable[T]],
     timeout_s: float = 60.0,
     *,
     has_sent: bool = False,
-) -> _T:
+) -> T:
     """Return the result of ``query``, which must only read. After a lost session it waits for a node and asks again.
 
     With ``has_sent``, a timeout's message says that the preceding transaction is already final.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -14,8 +14,6 @@ from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.rpc.read_ahead import ReadAhead
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.errors import PeerFault
-
-_T = TypeVar("_T")
 
 RESPONSE_TIMEOUT_S: Final = 8.0
 """The timeout for one answer of a node."""
@@ -28,7 +26,7 @@ _HEADER_BATCH_SIZE: Final = 16
 """The number of headers that must arrive within the timeout of one answer."""
 
 
-async def await_with_timeout(answer: Awaitable[_T]) -> _T:
+async def await_with_timeout[T](answer: Awaitable[T]) -> T:
     """Limit the wait for an answer. Raises TimedOut if the node stays silent."""
     with trio.move_on_after(RESPONSE_TIMEOUT_S):
         return await answer

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -45,7 +45,6 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
 
 UNSUPPORTED_CODES: Final = ("unknown_view", "unknown_query")
 """The refusals of a node whose release lacks a query. They say nothing about the ledger."""
-_ReplyT = TypeVar("_ReplyT", bound=Reply)
 _ABRIDGED_TABLES: Final = 29, 30, 31, 32
 """CALENDARS, INSTRUCTIONS, LEGS and AFFIRMATIONS, whose newest fields a node of 0.7.0 sends only on request."""
 
@@ -122,7 +121,7 @@ class NodeQueries(Failover):
             error.hint = "Your own node, where you read everything, has not answered. See: p2pledger node status"
         return error
 
-    async def _query_and_decode(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
+    async def _query_and_decode[ReplyT: Reply](self, kind: type[ReplyT], name: str, *arguments: Value) -> ReplyT:
         """Send a query by name, and decode its answer as the given type."""
         return decode_reply(kind, name, await self.query(name, *arguments))
 
@@ -273,5 +272,5 @@ def request_error(kind: str, code: str, result: tuple[Value, ...]) -> RequestFai
     return RequestFailed(what, hint=hint, code=code)
 
 
-def decode_reply(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
+def decode_reply[ReplyT: Reply](kind: type[ReplyT], name: str, values: Value) -> ReplyT:
     return kind.read(Fields(values, what=f"answer to {name}", count=len(kind.form)))

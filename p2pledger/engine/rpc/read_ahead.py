@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 import trio
 
@@ -23,8 +23,7 @@ from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.responses.queries import BlockAnswer
 from p2pledger.primitives.responses.storage import MAX_PIPELINED_QUERIES, ChunkAnswer, TurnsAnswer
 
-_T = TypeVar("_T")
-_Values: TypeAlias = tuple[Value, ...]
+type _Values = tuple[Value, ...]
 _WINDOW_BYTES: Final = 3 * 1_048_576
 """The expected bytes of one round's answers. They fit the smallest send queue that a node may have."""
 
@@ -34,12 +33,12 @@ def next_window(count: int, largest_bytes: int) -> int:
     return max(1, min(2 * count, MAX_PIPELINED_QUERIES, _WINDOW_BYTES // max(1, largest_bytes)))
 
 
-async def fetch_together(requests: Sequence[Callable[[], Awaitable[_T]]], timeout_s: float) -> list[_T]:
+async def fetch_together[T](requests: Sequence[Callable[[], Awaitable[T]]], timeout_s: float) -> list[T]:
     """Run requests concurrently, and return their results up to the first failure.
 
     Raises the first request's error, or TimedOut if ``timeout_s`` passes without any answer.
     """
-    results: dict[int, _T] = {}
+    results: dict[int, T] = {}
     errors: dict[int, P2PLedgerError] = {}
     answered = [trio.Event() for _ in requests]
 

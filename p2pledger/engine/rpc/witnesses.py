@@ -24,7 +24,7 @@ from contextlib import suppress
 from dataclasses import field, replace
 from functools import cached_property
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -80,7 +80,7 @@ _HINT: Final = (
     "--node or node= ('p2pledger docs trust')"
 )
 
-_Ask: TypeAlias = Callable[[bytes], Awaitable[Vote | None]]
+type _Ask = Callable[[bytes], Awaitable[Vote | None]]
 """Gets the vote of the node with this key. None is an abstention."""
 
 

@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
-from typing import IO, Any, Final, TypeVar
+from typing import IO, Any, Final
 
 from p2pledger.engine.forking import release_after_fork
 from p2pledger.engine.ledger.books import Readable
@@ -41,7 +41,6 @@ _LIGHT_S: Final = 0.002
 _SHARED_S: Final = 0.1
 """The processor time that the items of one request may take beyond ``_LIGHT_S`` each. Then no more start."""
 _lock: Final = threading.Lock()
-_T = TypeVar("_T")
 
 
 class _WorkerEnded(Exception):
@@ -75,14 +74,14 @@ class _Pool:
         self.failed_versions: set[VersionName] = set()
         self.idle: list[subprocess.Popen[bytes]] = []
 
-    def run_each(
-        self, version: VersionName, function: Callable[..., _T], state: Readable, items: Sequence[tuple[Any, ...]]
-    ) -> list[_T | TrialFailed]:
+    def run_each[T](
+        self, version: VersionName, function: Callable[..., T], state: Readable, items: Sequence[tuple[Any, ...]]
+    ) -> list[T | TrialFailed]:
         try:
             worker = self._take_worker()
         except OSError as error:
             raise NoWorker(f"the node cannot start a worker for the application: {error.strerror}") from None
-        results: list[_T | TrialFailed] = []
+        results: list[T | TrialFailed] = []
         requests: dict[str, Callable[..., object]] = {"get": state.get, "scan": state.scan, "code": self._find_source}
         is_loaded = is_reusable = False
         try:
@@ -158,7 +157,7 @@ def _receive(pipe: IO[bytes] | None) -> Any:
     assert pipe is not None
     try:
         return pickle.load(pipe)
-    except (OSError, EOFError, pickle.UnpicklingError):
+    except OSError, EOFError, pickle.UnpicklingError:
         raise _WorkerEnded from None
 
 

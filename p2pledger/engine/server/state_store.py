@@ -298,7 +298,7 @@ class StateStore:
     def _writing(self) -> Iterator[None]:
         try:
             yield
-        except (core.StateUnreadable, FileNotFoundError):
+        except core.StateUnreadable, FileNotFoundError:
             with _reading():
                 raise
         except OSError as error:

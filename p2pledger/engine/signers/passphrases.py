@@ -65,7 +65,7 @@ def prompt_passphrase(key_file: Path, prompt: str = "Passphrase") -> str:
         try:
             with allow_keyboard_interrupt():
                 return getpass(f"{prompt} for {key_file}: ")
-        except (EOFError, UnicodeDecodeError):
+        except EOFError, UnicodeDecodeError:
             why = "no text was typed"
     hint = f"Set {PASSPHRASE_FILE_VARIABLE} or {PASSPHRASE_VARIABLE}"
     raise BadConfiguration("the key needs a passphrase", where=str(key_file), why=why, hint=hint, code="no_passphrase")

@@ -61,7 +61,7 @@ def log_in(token: Any, request: dict[str, Any]) -> Any:
         )
     try:
         return token.open(rw=request["generate"], user_pin=request["pin"])
-    except (pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange):
+    except pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange:
         raise Refusal("wrong_pin", "") from None
     except (pkcs11.PinLocked, pkcs11.PinExpired, pkcs11.UserPinNotInitialized) as error:
         raise Refusal("pin_locked", _error_text(error)) from None

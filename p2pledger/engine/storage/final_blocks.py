@@ -107,6 +107,6 @@ class FinalBlockReader:
         """Ask the node for a repair if the ``with`` block fails to read this height or batch."""
         try:
             yield
-        except (DamagedStore, StorageFailed):
+        except DamagedStore, StorageFailed:
             report_damage(self._directory, item)
             raise

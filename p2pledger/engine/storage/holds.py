@@ -56,7 +56,7 @@ def holds_in(directory: Path) -> list[Hold]:
             holds.append(Hold(str(found["holder"]), max(0, int(found["height"])), path))
         except FileNotFoundError:
             continue
-        except (OSError, InvalidInput, ValueError, TypeError, KeyError, OverflowError):
+        except OSError, InvalidInput, ValueError, TypeError, KeyError, OverflowError:
             holds.append(Hold("a hold that cannot be read", 0, path))
     return holds
 

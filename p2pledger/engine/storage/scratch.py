@@ -80,7 +80,7 @@ def scratch_in(parent: Path) -> Iterator[Path]:
                 stack.callback(_remove, path)
             try:
                 stack.enter_context(_locked(path))
-            except (BlockingIOError, FileNotFoundError):  # Another process has taken it for abandoned.
+            except BlockingIOError, FileNotFoundError:  # Another process has taken it for abandoned.
                 continue
             except OSError as error:
                 if error.errno != errno.ENOLCK:  # On a network mount without locks, nobody deletes it either.

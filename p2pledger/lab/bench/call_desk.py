@@ -91,7 +91,7 @@ class CallDesk(RequestDesk):
             for _ in range(_READERS):
                 nursery.start_soon(answer_all)
 
-    async def _single_calls(self, setup: Setup) -> AsyncGenerator[Request, None]:
+    async def _single_calls(self, setup: Setup) -> AsyncGenerator[Request]:
         while True:
             call = self._workload.take()
             yield Request([call.operation], signed_by=[call.signer], kind=call.operation.method)

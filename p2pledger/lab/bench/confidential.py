@@ -108,7 +108,7 @@ def _read_legs(path: Path) -> list[TransferNotes]:
         legs = [each for each in found if isinstance(each, TransferNotes) and len(each.leg.inputs) == 1]
         if head == _FILE_HEAD and len(legs) == len(found):
             return legs
-    except (ValueError, PeerFault):
+    except ValueError, PeerFault:
         pass
     raise InvalidInput(f"{path} is not a file of prepared proofs", hint="Name a new file", code="bad_file")
 

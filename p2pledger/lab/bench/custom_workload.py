@@ -26,7 +26,7 @@ from hashlib import file_digest, sha256
 from inspect import isasyncgenfunction, iscoroutinefunction, signature
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.lab.bench.application_workload import PREFIX, application_of
 from p2pledger.lab.bench.user_modules import load_module
@@ -37,7 +37,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import suggest_name
 
 _HINT: Final = "It takes (world, random generator) and yields p2pledger.lab.load.trades.Trade.plain(...)"
-Script: TypeAlias = Callable[[Setup], AsyncGenerator[Request, None]]
+type Script = Callable[[Setup], AsyncGenerator[Request]]
 
 
 def script_of(name: str) -> Script | None:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from itertools import count, islice
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -37,8 +37,6 @@ from p2pledger.primitives.names import AssetKind, asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
-
-RowT = TypeVar("RowT", bound=PartRow)
 
 _ISSUER: Final = "CSDC"
 _REPLAY_WINDOW: Final = 10_000_000
@@ -254,7 +252,7 @@ class _Market:
                     register.recount(asset, found, self.issuer)
 
 
-async def _row(client: Client, kind: type[RowT], identifier: bytes) -> RowT:
+async def _row[RowT: PartRow](client: Client, kind: type[RowT], identifier: bytes) -> RowT:
     key = kind.key(identifier)
     [(_, row)] = (await client.rows(kind.table, after=(int.from_bytes(key) - 1).to_bytes(len(key)), limit=1)).lines
     return kind.decode(row)

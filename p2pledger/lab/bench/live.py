@@ -203,7 +203,7 @@ def _validity_s(plan: Plan, genesis: Genesis) -> float:
 def _between_test_accounts(source: TradeSource) -> Script:
     """Return the script that settles these trades with a test account for each broker, and in the two test assets."""
 
-    async def script(setup: Setup) -> AsyncGenerator[Request, None]:
+    async def script(setup: Setup) -> AsyncGenerator[Request]:
         assets = await setup.define_security(), await setup.define_money()
         opened = await setup.open_accounts(len(BROKERS), holding=dict.fromkeys(assets, _OPENING_AMOUNT))
         accounts = dict(zip(BROKERS, map(bytes.fromhex, opened), strict=True))

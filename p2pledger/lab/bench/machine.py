@@ -106,6 +106,6 @@ def commit_of() -> str:
             ["git", "describe", "--always", "--dirty=+", "--abbrev=12", "--exclude=*"],
             cwd=root, capture_output=True, text=True, check=False, timeout=10,
         )  # fmt: skip
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return reported.stdout.strip() if reported.returncode == 0 else ""

@@ -132,7 +132,7 @@ class RequestDesk:
             data = data[:-32] + bytes([data[-32] ^ 1]) + data[-31:]
         return Order(NO_TRADE, identifier, valid_until, data, kind=order.kind, expected=order.expected)
 
-    async def _fill(self, spool: Spool, requests: AsyncGenerator[Request, None], signed: int) -> None:
+    async def _fill(self, spool: Spool, requests: AsyncGenerator[Request], signed: int) -> None:
         setup, client = self._setup, self._ledger.client
         for first in range(0, setup.count, _GROUP):
             group = await self._read(requests, range(first, min(first + _GROUP, setup.count)))
@@ -146,7 +146,7 @@ class RequestDesk:
             drafts = enumerate(await self._drafts(group, first), first)
             spool.extend([self._valid(draft) if number < signed else draft for number, draft in drafts])
 
-    async def _read(self, requests: AsyncGenerator[Request, None], numbers: range) -> list[Request]:
+    async def _read(self, requests: AsyncGenerator[Request], numbers: range) -> list[Request]:
         group = []
         with user_code(self._name, self._script):
             for number in numbers:

@@ -17,11 +17,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from math import exp, lgamma, log, log1p
 from statistics import fmean, linear_regression
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
-
-Run = TypeVar("Run")
 
 _DRAWS: Final = 2_000
 _STEPS: Final = 200
@@ -48,7 +46,7 @@ class Line:
         return self.intercept + self.slope * x
 
 
-def bootstrap(
+def bootstrap[Run](
     runs: Sequence[Run],
     estimate: Callable[[Sequence[Run]], float],
     *,

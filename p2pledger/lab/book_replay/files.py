@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -16,7 +16,6 @@ from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.primitives.text.typed_text import normalise_column_name
 from p2pledger.services.importing.saved_tables import Line, Table
 
-_T = TypeVar("_T")
 Action = Literal["new", "cancel", "call", "uncross"]
 
 MAX_FILE_BYTES: Final = 512 * 2**20
@@ -140,7 +139,7 @@ class _Reader:
             )
         return Decimal(line.cells["quantity"])
 
-    def _choice(self, line: Line, column: str, choices: Mapping[str, _T]) -> _T:
+    def _choice[T](self, line: Line, column: str, choices: Mapping[str, T]) -> T:
         if (found := choices.get(line.cells[column].lower())) is None:
             raise self._fault(line, column, f"but must be one of {', '.join(choices)}")
         return found

@@ -319,7 +319,7 @@ class Generator:
             moments.append(self._next_due_s)
             self._next_due_s = next(self._moments, inf)
         numbers = range(self._signed, self._signed + len(moments))
-        flights = list(map(Flight, numbers, self._source, moments))
+        flights = list(map(Flight, numbers, self._source, moments, strict=False))
         assert len(flights) == len(numbers), "there are fewer orders than were announced"
         assert inf not in moments, "there are fewer moments than were announced"
         self._waiting += flights
@@ -505,7 +505,7 @@ class Generator:
                         first = False
                         task_status.started()
                     await self._converse(gateway, session)
-            except* (P2PLedgerError, OSError, trio.BrokenResourceError, trio.ClosedResourceError):
+            except* P2PLedgerError, OSError, trio.BrokenResourceError, trio.ClosedResourceError:
                 gateway.node = (gateway.node + 1) % self._nodes
             await trio.sleep(_RECONNECT_S)
 

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.directory.applications import genesis_entry
@@ -43,7 +43,7 @@ from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 
-CallCounts: TypeAlias = tuple[tuple[str, str, int], ...]
+type CallCounts = tuple[tuple[str, str, int], ...]
 """The number of calls as (method, outcome, count). An outcome is ``ok``, or the code and the reason of a refusal."""
 _CALLS_PER_ORDER: Final = 4
 _JUMPS: Final = 3

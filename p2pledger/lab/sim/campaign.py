@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from multiprocessing.connection import Connection, wait
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.lab.sim.evidence import Violation
 from p2pledger.lab.sim.run import run_seed
@@ -24,7 +24,7 @@ from p2pledger.lab.sim.run import run_seed
 _REPORT_INTERVAL_S: Final = 0.5
 _COLLECT_EVERY: Final = 16
 
-_Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str | tuple[str, str, int], ...]]
+type _Answer = tuple[tuple[Violation, ...], float, *tuple[str | tuple[str, str, int], ...]]
 """A worker's result for one seed: the violations, the simulated seconds, the names of the cases covered, and
 the entries of ``Outcome.calls``.
 """
@@ -143,7 +143,7 @@ def campaign(
                 report.done += 1
                 try:
                     violations, simulated_s, *reached = worker.line.recv()
-                except (EOFError, ConnectionError):
+                except EOFError, ConnectionError:
                     worker.process.join()
                     detail = f"its process died with {_last_words(worker.process.exitcode)}"
                     note([Violation(worker.seed, "process", detail)])

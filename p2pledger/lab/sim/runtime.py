@@ -23,13 +23,12 @@ from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from types import ModuleType, SimpleNamespace, coroutine
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import trio
 
 from p2pledger.lab.sim.schedule import Schedule
 
-_T = TypeVar("_T")
 _PACKAGES: Final = ("p2pledger.engine.server.", "p2pledger.engine.rpc.")
 _MAX_THREAD_DELAY_US: Final = 3_000
 
@@ -143,7 +142,7 @@ class Process:
             _running.task = task
             try:
                 task.is_ready = task.steps.send(None)
-            except (StopIteration, Cancelled):
+            except StopIteration, Cancelled:
                 self._tasks.remove(task)
             except Exception as error:
                 self._tasks.remove(task)
@@ -157,7 +156,7 @@ class Process:
 
 
 @coroutine
-def _suspend(is_ready: Callable[[], bool]) -> Generator[Callable[[], bool], None, None]:
+def _suspend(is_ready: Callable[[], bool]) -> Generator[Callable[[], bool]]:
     yield is_ready
 
 
@@ -246,7 +245,7 @@ async def open_nursery() -> AsyncIterator[Nursery]:
             await _suspend(nursery.is_empty)
 
 
-async def run_in_thread(work: Callable[..., _T], *arguments: object, **_options: object) -> _T:
+async def run_in_thread[T](work: Callable[..., T], *arguments: object, **_options: object) -> T:
     """Run a function in a thread, in place of ``trio.to_thread.run_sync``. The thread is never abandoned."""
     task, schedule = _task(), _schedule()
     check_cancelled()
@@ -276,7 +275,7 @@ async def run_in_thread(work: Callable[..., _T], *arguments: object, **_options:
             replies.put((await request(), None))
         except BaseException as error:
             replies.put((None, error))
-    value: _T = request[0]
+    value: T = request[0]
     if request[1] is not None:
         raise request[1]
     return value

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.amendments import encode_terms, key_of, with_guard, without_guard
 
-_AmendmentT = TypeVar("_AmendmentT")
-
-TermsReader: TypeAlias = Callable[..., Sequence[object]]
+type TermsReader = Callable[..., Sequence[object]]
 """(books, the fields of the key): the versions of a record's terms; none if the record does not exist.
 
 A version has an attribute for every term. The function reads a few rows and never refuses.
@@ -24,11 +22,11 @@ def if_present(row: object | None) -> tuple[object, ...]:
     return () if row is None else (row,)
 
 
-def apply_guarded(
+def apply_guarded[AmendmentT](
     books: Books,
-    amendment: _AmendmentT,
+    amendment: AmendmentT,
     readers: Mapping[type[Any], TermsReader],
-    apply: Callable[[_AmendmentT], object],
+    apply: Callable[[AmendmentT], object],
 ) -> None:
     """Apply an amendment without its guard fields, and refuse with ``terms_differ`` unless they fit the old terms.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.debts import reserved_for_debts
@@ -33,7 +33,7 @@ class DueStep:
         return [(x.source, x.asset) for x in self.movements if x.source and x.source_spot == FREE_SPOT]
 
 
-Candidates: TypeAlias = Iterator[tuple[bytes, Callable[[], DueStep | None]]]
+type Candidates = Iterator[tuple[bytes, Callable[[], DueStep | None]]]
 """The late business that may bring an account an asset: each identifier, and the function that reads its step."""
 
 

@@ -21,7 +21,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from fractions import Fraction
-from typing import Annotated, ClassVar, Final, TypeVar
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -52,7 +52,6 @@ _MAX_ATTEMPTS: Final = 8
 """The most past attempts that a fixing repeats. After these it reads the current values."""
 MAX_CLOSED_DAYS: Final = 14
 """The longest run of closed days over which a fixing reaches back to the last business day."""
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +191,7 @@ class Published(Observed):
     pricing_days: PricingDays | None = None
     """With these, the value of the last business day is recent on a closed day, whatever ``greatest_age`` says."""
 
-    def fix(self, compute: Callable[[Published], T], due_ms: int, now_ms: int, retry_ms: Callable[[int], int]) -> T:
+    def fix[T](self, compute: Callable[[Published], T], due_ms: int, now_ms: int, retry_ms: Callable[[int], int]) -> T:
         """Return the result that ``compute`` would have given to a punctual task, first due at ``due_ms``.
 
         If it raised InvalidInput then, that task would have retried. ``retry_ms`` gives the time of its first attempt

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import accumulate, pairwise
 from math import lcm
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.market.contracts.moments import (
     DAY,
@@ -36,7 +36,7 @@ from p2pledger.market.contracts.moments import (
 )
 from p2pledger.primitives.errors import InvalidInput
 
-Tick: TypeAlias = Callable[[int], int]
+type Tick = Callable[[int], int]
 _YEAR: Final = 365 * 366
 _DAYS: Final = 32_768
 """The number of days whose ticks a clock caches: about ninety years."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TypeAlias
 
 from p2pledger.market.contracts.observed import Observed
 from p2pledger.market.contracts.running import Contract, Due, Event, Select, State
@@ -19,7 +18,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.contracts.types import contract_of
 from p2pledger.primitives.codec import decode, encode
 
-_Key: TypeAlias = tuple[int, str, int]
+type _Key = tuple[int, str, int]
 """Identifies an event: its agreed time, its type, and 1 if it belongs to a swap's second leg, else 0."""
 
 

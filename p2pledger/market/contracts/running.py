@@ -20,7 +20,7 @@ from copy import copy
 from dataclasses import dataclass, fields, replace
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from p2pledger.market.contracts.day_counts import BY_ACCRUAL_DATES, clock_by_dates, clock_of
 from p2pledger.market.contracts.decimals import ONE, times
@@ -93,7 +93,7 @@ class State:
         values = decode(data, limit_bytes=16_384, what="state of a contract")
         try:
             state = _state_of(values)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise PeerFault("the state of a contract has another form", code="malformed") from None
         if state.encode() != data:
             raise PeerFault("the state of a contract is not canonical", code="malformed")
@@ -145,10 +145,10 @@ class Due(NamedTuple):
     currency: str
 
 
-Do: TypeAlias = Callable[["Contract", State, Due], int]
+type Do = Callable[["Contract", State, Due], int]
 """Applies an event: changes the state, and returns the payment to the lending side."""
 
-Select: TypeAlias = Callable[[list[Due]], list[Due]]
+type Select = Callable[[list[Due]], list[Due]]
 """A hook that reorders a contract's scheduled events when the contract is resumed (``progress.py``).
 
 It receives all events, including those up to the status date.

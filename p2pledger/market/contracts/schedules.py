@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.market.contracts.moments import DAY, Cycle, day_of_month, is_end_of_month, later, month_of, repeated
 
-BusinessDays: TypeAlias = Callable[[int], bool]
+BusinessDays = Callable[[int], bool]
 """A function that returns whether a market is open on a day, given as days since 1970-01-01."""
 
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import fields
 from difflib import get_close_matches
 from functools import cache
-from typing import Annotated, Any, Final, TypeAlias, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
 
 from p2pledger.market.contracts.day_counts import CONVENTIONS
 from p2pledger.market.contracts.decimals import ONE, number_of, number_text
@@ -105,13 +105,13 @@ _NUMBER: Final = Kind("number", number_of, number_text)
 _CYCLE: Final = Kind("cycle", _repeating)
 _PERIOD: Final = Kind("period", lambda given: Cycle(0, 0) if given.strip() == "0" else cycle_of(given))
 
-Text: TypeAlias = Annotated[str, _TEXT]
-Moment: TypeAlias = Annotated[int, _MOMENT]
-Amount: TypeAlias = Annotated[int, _AMOUNT]
-Rate: TypeAlias = Annotated[int, _RATE]
-Number: TypeAlias = Annotated[int, _NUMBER]
-Every: TypeAlias = Annotated[Cycle, _CYCLE]
-Period: TypeAlias = Annotated[Cycle, _PERIOD]
+Text = Annotated[str, _TEXT]
+Moment = Annotated[int, _MOMENT]
+Amount = Annotated[int, _AMOUNT]
+Rate = Annotated[int, _RATE]
+Number = Annotated[int, _NUMBER]
+Every = Annotated[Cycle, _CYCLE]
+Period = Annotated[Cycle, _PERIOD]
 
 _NEEDED: Final[Any] = None
 """The placeholder default of a term that its contract type requires."""

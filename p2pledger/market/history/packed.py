@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from operator import itemgetter
 from struct import Struct, unpack
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
@@ -61,7 +61,6 @@ _STATUS_HEAD: Final = encode_trusted(((0,) * 7,))[:2]
 """The first bytes of a status event: the heads of its two arrays. No other entry has seven fields."""
 _EVENT_HEAD: Final = Struct(">I2s")
 _SOURCE: Final = 4
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,12 +197,12 @@ def packed_of(history: History) -> Packed:
     return journal.packed(height, parts, places_of(history.marks, height))
 
 
-class _List(Sequence[_T]):
-    def __init__(self, packed: Packed, decode: Callable[[Packed], list[_T]]) -> None:
+class _List[T](Sequence[T]):
+    def __init__(self, packed: Packed, decode: Callable[[Packed], list[T]]) -> None:
         self.packed, self._decode = packed, decode
 
     @cached_property
-    def _items(self) -> list[_T]:
+    def _items(self) -> list[T]:
         return self._decode(self.packed)
 
     def __getitem__(self, at: Any) -> Any:

@@ -16,7 +16,6 @@ from contextlib import contextmanager
 from fractions import Fraction
 from itertools import chain, starmap
 from struct import iter_unpack
-from typing import TypeAlias
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -25,7 +24,7 @@ from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
-CoreRatio: TypeAlias = tuple[int, int, int]
+type CoreRatio = tuple[int, int, int]
 """A ratio in the compiled core's format: (numerator, denominator, ``Rounding`` mode)."""
 
 

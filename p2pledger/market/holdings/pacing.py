@@ -10,7 +10,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Annotated, ClassVar, Final
 
-from p2pledger.engine.ledger.books import Books, RowT
+from p2pledger.engine.ledger.books import Books, Row
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.holdings.due import DueKind, is_scheduled, next_due_ms, schedule, unschedule
 from p2pledger.market.rule import BlockContext
@@ -87,7 +87,7 @@ def request_urgent_pass(books: Books, block: BlockContext, kind: DueKind, cut_of
     _schedule_page(books, block, kind, Pass(is_urgent=True, cut_off_ms=cut_off_ms))
 
 
-def advance_pass(
+def advance_pass[RowT: Row](
     books: Books, block: BlockContext, kind: DueKind, listed: type[RowT], visit: Callable[[bytes, RowT], int]
 ) -> int:
     """Visit the next page of a pass, and return the sum of the visits' costs."""

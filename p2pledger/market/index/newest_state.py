@@ -7,14 +7,13 @@ root is unchanged.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.history.packed import ROOTS
 from p2pledger.market.index.store import Index
 
-_T = TypeVar("_T")
 _OF_RIGHTS: Final = frozenset(
     {Table.ACCOUNTS, Table.CLAIMS, Table.GOVERNANCE, Table.PARAMETERS, Table.PARTIES, Table.REGISTERS, Table.VALIDATORS}
 )
@@ -89,7 +88,7 @@ class _CachedRows:
             cache.clear()
         return cache
 
-    def _read(self, read: Callable[[], _T]) -> _T:
+    def _read[T](self, read: Callable[[], T]) -> T:
         found = read()
         if self._index.rebuilds != self.rebuilds:
             raise _rebuilding()

@@ -15,11 +15,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.engine import system
 
-_T = TypeVar("_T")
 _NICENESS: Final = 10
 _LATE_S: Final = 0.5
 """A round that takes this long raises the priority, since the blocks of that time are waiting."""
@@ -42,7 +41,7 @@ class Priority:
         self.is_late = False
         """Whether the last round took so long that the next should follow at once."""
 
-    def run(self, index_blocks: Callable[[], _T]) -> _T:
+    def run[T](self, index_blocks: Callable[[], T]) -> T:
         """Run one round, and block until it ends."""
         begun_s = self._clock()
         is_normal = begun_s < self._normal_until_s

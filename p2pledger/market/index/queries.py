@@ -28,7 +28,7 @@ class Queries:
         with self.lock:
             try:
                 return self.connection.execute(sql, values).fetchall()
-            except (sqlite3.Error, OSError):
+            except sqlite3.Error, OSError:
                 with translate_errors(self.path):  # Only here, since entering it takes as long as a query.
                     raise
 

@@ -14,7 +14,7 @@ from heapq import merge
 from itertools import chain, groupby, islice
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
@@ -29,7 +29,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, BlockEntries, OutcomeLine
 from p2pledger.primitives.responses.storage import Pruned
 
-_T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
 INDEX_FORMAT: Final = 6
 _READABLE_FORMATS: Final = (2, 5, INDEX_FORMAT)
@@ -474,13 +473,13 @@ class IndexReader:
         assert isinstance(layer, PackedLayer), "the index has not been migrated"
         return layer
 
-    def _of_period(self, first: int, last: int, read: Callable[[Layer, int, int], Iterator[_T]]) -> Iterator[_T]:
+    def _of_period[T](self, first: int, last: int, read: Callable[[Layer, int, int], Iterator[T]]) -> Iterator[T]:
         """Read a range of heights from the layers.
 
         Raises Pruned at once, or at the end if pruning has overtaken the read.
         """
 
-        def items() -> Iterator[_T]:
+        def items() -> Iterator[T]:
             for each in self._between(first, last):
                 yield from read(*each)
             self._require_state(first - 1)
@@ -561,7 +560,7 @@ class PastState:
             return self._recent(lambda: self._index.rows(RECENT, self.height, prefix, after, limit)) or []
         return self._index.rows(table, self.height, prefix, after, limit)
 
-    def _recent(self, read: Callable[[], _T]) -> _T | None:
+    def _recent[T](self, read: Callable[[], T]) -> T | None:
         """Run a read of the views' index rows, or return None if they are not stored for this height.
 
         Raises Pruned if they were deleted during the read.

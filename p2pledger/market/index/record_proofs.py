@@ -146,7 +146,7 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
     if isinstance(row, ContractRow):  # Its terms name the parties.
         try:
             return bool(contract(read, Fields((key[1:33],), what="contract", count=1)).lines)
-        except (NoView, NotEntitled):
+        except NoView, NotEntitled:
             return False
     events = [each for one in FEATURES if not isinstance(one.statement, NotApplicable) for each in one.statement]
     own = [each for each in events if isinstance(each, StatusEvents) and each.row is kind]

@@ -25,7 +25,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from hashlib import sha256
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.market.index.queries import Queries
@@ -67,7 +67,6 @@ SELECT (SELECT value FROM meta WHERE name = 'flushed'), (SELECT coalesce(max(hei
     first, last, data
 FROM (SELECT 1) LEFT JOIN log ON last > ? ORDER BY last
 """
-_T = TypeVar("_T")
 Page = tuple[bytes, bytes]
 """A page of a sorted run: its packed records, and the first key of the next page (``END`` for the last)."""
 
@@ -345,7 +344,7 @@ class Runs:
                 self._recover(gone, missed)
                 selection = selection._replace(start=start)
 
-    def attempt(self, read: Callable[[], _T]) -> _T:
+    def attempt[T](self, read: Callable[[], T]) -> T:
         """Return the result of ``read``, and retry it whenever a run that it uses has been merged or pruned."""
         missed: set[object] = set()
         while True:

@@ -172,7 +172,7 @@ class Service:
         """Return the party of an admitted guest; empty for other callers."""
         try:
             return self._admission.guest_of(identity)
-        except (DamagedStore, StorageFailed):  # Its queries report the failure.
+        except DamagedStore, StorageFailed:  # Its queries report the failure.
             return identity.node_key
 
     def _workers_for(self, reader: Identity) -> trio.CapacityLimiter:

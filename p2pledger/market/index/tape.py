@@ -101,5 +101,5 @@ class _Tape:
         return price_text(price, self.row.tick)
 
     def amounts(self, quantity: int, value: int) -> tuple[str, str]:
-        units, money = map(decimal_text, (quantity, value), self._decimals)
+        units, money = map(decimal_text, (quantity, value), self._decimals, strict=False)
         return units, money

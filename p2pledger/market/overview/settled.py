@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pledger.engine.ledger.books import Row
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.features.escrow.indexes import FULFILLED_ESCROWS
 from p2pledger.market.features.escrow.rules import EscrowStatus
@@ -18,7 +19,7 @@ from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.reading.access import PAGE, Reading
-from p2pledger.market.reading.indexes import Index, RowT, at_height
+from p2pledger.market.reading.indexes import Index, at_height
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.views import Settled, SettledLine
 
@@ -36,7 +37,7 @@ def settled(read: Reading, fields: Fields) -> Settled:
     return Settled(height, len(found), tuple(lines))
 
 
-def _rows_at(read: Reading, index: Index[RowT], height: int) -> Iterator[tuple[bytes, RowT]]:
+def _rows_at[RowT: Row](read: Reading, index: Index[RowT], height: int) -> Iterator[tuple[bytes, RowT]]:
     return read.indexed(index, {at_height(height)}) if read.has_indexes else read.rows_with(index.row, height)
 
 

@@ -96,7 +96,7 @@ def _commitment(state_root: bytes, proof: bytes) -> RetiredRoot:
         raise PeerFault("the proved row is not a commitment to retired rows", code="bad_proof")
     try:
         return RetiredRoot.decode(value)
-    except (AssertionError, TypeError, ValueError):  # The row of an unknown network may be anything.
+    except AssertionError, TypeError, ValueError:  # The row of an unknown network may be anything.
         raise PeerFault("the commitment cannot be read", code="malformed") from None
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property
 from heapq import merge
 from itertools import groupby
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger import queries
@@ -31,8 +31,6 @@ from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.schema.schemas import Operation
-
-RowT = TypeVar("RowT", bound=Row)
 
 PAGE: Final = 1_000
 """The limit on lines in one page of a response."""
@@ -104,7 +102,7 @@ class Reading:
         """
         return self.owner_name(account) or account.hex()[:16]
 
-    def rows_with(self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:
+    def rows_with[RowT: Row](self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) for the rows whose encoded bytes contain the encoding of ``value``.
 
         This finds a few rows in a large table without decoding the others. The caller must check that the value is in
@@ -121,7 +119,7 @@ class Reading:
         progress = progress_of(self.books)
         return progress is not None and progress.cursor == COMPLETE
 
-    def indexed(
+    def indexed[RowT: Row](
         self, index: Index[RowT], subjects: Collection[bytes] | None, after: bytes = b""
     ) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) for the rows that an index lists under any of ``subjects``, in key order after ``after``.
@@ -137,7 +135,7 @@ class Reading:
             if any(subjects is None or each in subjects for each in index.subjects(self.books, key, row)):
                 yield key, row
 
-    def candidates(
+    def candidates[RowT: Row](
         self, index: Index[Any], kind: type[RowT], subjects: Collection[bytes] | None, after: bytes = b""
     ) -> Iterator[tuple[bytes, RowT]]:
         """Yield the rows that may be listed under these subjects in an index, for the caller to check.
@@ -155,7 +153,9 @@ class Reading:
             for key, data in queries.rows(self.version, kind.table, index.row_prefix + part, after or None):
                 yield key, decode_row(kind, data)
 
-    def queued(self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind) -> Iterator[tuple[bytes, RowT]]:
+    def queued[RowT: Row](
+        self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind
+    ) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) for the rows that an index lists under these subjects.
 
         Use this only for rows that always have a scheduled task of ``kind``. While the indexes are incomplete, it finds

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.books import Books, Row, RowT
+from p2pledger.engine.ledger.books import Books, Row
 from p2pledger.market.reading.indexes import Index, key_parts
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind
@@ -32,7 +32,7 @@ def _subject(asset: bytes) -> bytes:
     return sha256(asset).digest()
 
 
-def by_asset(
+def by_asset[RowT: Row](
     number: int,
     row: type[RowT],
     assets: Callable[[Books, bytes, RowT], Iterable[bytes]],

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.packing import pack
 from p2pledger.primitives.schema.fields import Blob
-
-T = TypeVar("T")
 
 MAX_ROWS: Final = 2_000_000
 """The most rows that one view may read.
@@ -70,7 +68,7 @@ class Pager:
         self._state, self._depth, self._max_rows = read.version, depth, max_rows
         self.next = b""
 
-    def rows(self, rows: Iterable[tuple[bytes, T]]) -> Iterator[tuple[bytes, T]]:
+    def rows[T](self, rows: Iterable[tuple[bytes, T]]) -> Iterator[tuple[bytes, T]]:
         prefix = b""
         for count, (key, row) in enumerate(rows):
             if prefix and not key.startswith(prefix) and (0 < self._max_rows <= count or self._is_nearly_spent()):
@@ -83,7 +81,7 @@ class Pager:
         return isinstance(self._state, Budgeted) and self._state.is_nearly_spent
 
 
-def page_of(
+def page_of[T](
     lines: Iterable[T], order: Callable[[T], bytes], after: bytes, limit: int = PAGE
 ) -> tuple[tuple[T, ...], bytes]:
     """Return a page of lines that ascend by ``order``, and the cursor of the next page; empty after the last one.

@@ -11,7 +11,7 @@ from functools import cache, lru_cache, partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, RowT
+from p2pledger.engine.ledger.books import Books, Row
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.conditions.parties import side_of
 from p2pledger.market.holdings.movement import Movement
@@ -107,7 +107,7 @@ class ExecutedBlock:
         self.is_money = cache(partial(is_money, self.after))
         self.causes_of = cache(self._causes_of)
 
-    def row(self, kind: type[RowT], key: bytes) -> RowT | None:
+    def row[RowT: Row](self, kind: type[RowT], key: bytes) -> RowT | None:
         """Return a row after the block, or before it if the block deleted it."""
         return self.after.row(kind, key) or self.before.row(kind, key)
 

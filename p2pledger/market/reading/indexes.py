@@ -29,7 +29,7 @@ from dataclasses import replace
 from functools import cache, lru_cache
 from heapq import merge
 from itertools import takewhile
-from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
+from typing import Any, ClassVar, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
@@ -37,8 +37,6 @@ from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
-
-RowT = TypeVar("RowT", bound=Row)
 
 SUBJECT_BYTES: Final = 6
 PAGE_BYTES: Final = 576
@@ -118,7 +116,7 @@ class IndexRequest(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Index(Generic[RowT]):
+class Index[RowT: Row]:
     """An index of the rows of one kind. It is part of the state, so a released one never changes.
 
     ``number``    unique, from 0 to 255
@@ -157,7 +155,7 @@ class Index(Generic[RowT]):
 
 
 @cache
-def by_generation(index: Index[RowT]) -> Index[RowT]:
+def by_generation[RowT: Row](index: Index[RowT]) -> Index[RowT]:
     """Return the second set of an index's pages as an index. Its entries begin with their record's generation."""
     return replace(index, number=index.generations, width=index.width + 1, generations=0)
 
@@ -300,7 +298,7 @@ def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[byte
     books.post(branch)
 
 
-IndexesByTable: TypeAlias = Mapping[Table, Mapping[bytes, tuple[Index[Any], ...]]]
+type IndexesByTable = Mapping[Table, Mapping[bytes, tuple[Index[Any], ...]]]
 
 
 def by_table(indexes: Iterable[Index[Any]]) -> IndexesByTable:

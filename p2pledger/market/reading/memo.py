@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from hashlib import sha256
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.codec import encode
 
-_T = TypeVar("_T")
 _Read = tuple[int, bytes] | tuple[int, bytes, bytes | None, int]
 """The arguments of ``get`` or ``scan``."""
 _MIN_ROWS: Final = 64
@@ -52,8 +51,8 @@ class _Recorder:
         return page
 
 
-class _Entry(NamedTuple, Generic[_T]):
-    result: _T
+class _Entry[T](NamedTuple):
+    result: T
     reads: list[_Read]
     digest: bytes
     rows: int
@@ -68,13 +67,13 @@ class _Entry(NamedTuple, Generic[_T]):
         return recorder.hash.digest() == self.digest
 
 
-class Memo(Generic[_T]):
+class Memo[T]:
     """The latest results of one step. Threads share it without a lock: a race only repeats the step."""
 
     def __init__(self) -> None:
-        self._entries: dict[Hashable, _Entry[_T]] = {}
+        self._entries: dict[Hashable, _Entry[T]] = {}
 
-    def get(self, read: Reading, key: Hashable, step: Callable[[Reading], _T]) -> _T:
+    def get(self, read: Reading, key: Hashable, step: Callable[[Reading], T]) -> T:
         """Return the result of ``step``, which the caller must not change.
 
         The step must not depend on the reader. ``key`` must cover its arguments, and its uses of the block context.

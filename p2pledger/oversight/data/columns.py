@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 SCHEMA_VERSION: Final = 1
 """The version of the exported tables' schema. It rises whenever a table gains, loses or changes a column."""
 
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 """A table row: one value, or None, for each column.
 
 Amounts are decimal strings, times are milliseconds since 1970, and dates are days since 1970.

@@ -68,7 +68,7 @@ def follow(
     take_over: bool = False,
     filesystem: FileSystem | None = None,
     stop: threading.Event | None = None,
-) -> Generator[Written | Reached | Waiting, None, None]:
+) -> Generator[Written | Reached | Waiting]:
     """Export the index in the directory ``node`` to ``out``, and keep doing so while the caller iterates.
 
     ``out`` is a folder or an ``s3://`` address, or a path in a pyarrow ``filesystem``. ``all`` names the history

@@ -10,7 +10,7 @@ from copy import copy
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
@@ -28,12 +28,11 @@ _PAGE: Final = 2_000
 _REMEMBERED: Final = 4_096
 _MAX_ACCOUNTS: Final = 131_072
 """The number of accounts whose owners and names are kept, at about 400 bytes each."""
-_T = TypeVar("_T")
-_Versions: TypeAlias = Sequence[tuple[int, _T | None]]
+type _Versions[T] = Sequence[tuple[int, T | None]]
 """A value from each height on, the newest first."""
 
 
-def pages(items: Iterable[_T], size: int = _PAGE) -> Iterator[list[_T]]:
+def pages[T](items: Iterable[T], size: int = _PAGE) -> Iterator[list[T]]:
     """Yield the items in pages of a fixed size."""
     rest = iter(items)
     while page := list(islice(rest, size)):

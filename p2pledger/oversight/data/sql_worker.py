@@ -296,7 +296,7 @@ def main() -> None:
             for table in engine.tables.values():
                 if table.failure is not None:
                     raise table.failure
-    except (EOFError, BrokenPipeError):
+    except EOFError, BrokenPipeError:
         pass
     except Exception as error:
         send({"failure": _fields(error)})

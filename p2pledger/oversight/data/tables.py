@@ -12,7 +12,7 @@ from functools import cache, partial
 from heapq import merge
 from itertools import chain, groupby
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -55,7 +55,7 @@ from p2pledger.primitives.text.amounts import decimal_text
 
 _OPERATIONS: Final = {code: operation_name(kind) for code, kind in OPERATIONS.items()}
 _NOTHING: Final = Holding().encode()
-_Instructed: TypeAlias = tuple[int, bytes, InstructionRow]
+type _Instructed = tuple[int, bytes, InstructionRow]
 
 
 @dataclass(frozen=True, slots=True)

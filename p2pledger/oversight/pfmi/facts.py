@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.ledger.parameters_in_force import spec_in_force
 from p2pledger.engine.ledger.tables import Asset
@@ -26,7 +26,6 @@ from p2pledger.primitives.responses.governance import ProposalLine, Proposals, R
 from p2pledger.primitives.responses.netting import NettingMarket
 from p2pledger.primitives.responses.views import MoneyLine, MoneySupply
 
-_T = TypeVar("_T")
 _MAX_NAMES: Final = 16
 
 
@@ -98,12 +97,12 @@ class Facts:
             self.rules.setdefault(line.section, {})[line.name] = dict(line.facts)
         self.engine: str = self.rules["network"]["engine"]["value"]
 
-    def view(self, kind: type[_T], name: str, *arguments: Value) -> _T:
+    def view[T](self, kind: type[T], name: str, *arguments: Value) -> T:
         response = response_of(self.read, name, arguments)
         assert isinstance(response, kind), "a view has one type of response"
         return response
 
-    def pages(self, kind: type[_T], name: str, start: Value = b"") -> list[_T]:
+    def pages[T](self, kind: type[T], name: str, start: Value = b"") -> list[T]:
         """Return all pages of a view whose only argument is its cursor."""
         pages: list[Any] = [self.view(kind, name, start)]
         while pages[-1].next:

@@ -130,7 +130,7 @@ def _of_split_trade(instructions: Instructions, trade: Found, height: int, visib
                 else:
                     rests = unsettled(side)
                 for at, rest in zip(positions, rests, strict=True):
-                    larger[at] = _Rest(*map(max, larger.get(at, _NOTHING), rest))
+                    larger[at] = _Rest(*map(max, larger.get(at, _NOTHING), rest, strict=False))
             if all(rest == _NOTHING for rest in larger.values()):  # The sides have taken the charges along.
                 larger |= {at: _NOTHING for at, leg in enumerate(legs) if leg.is_charge}
             # A leg of no shown side counts as unsettled.

@@ -11,13 +11,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from math import sqrt
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.text.dates import DAY_MS
 
-Position: TypeAlias = tuple[bytes, bytes]
+type Position = tuple[bytes, bytes]
 """The key of a position: (asset, account)."""
 
 _DAILY_VOLATILITY: Final = 0.02

@@ -35,7 +35,7 @@ def access_checks(directory: Path | None) -> list[dict[str, Any]]:
     parameters, is_closed, source = genesis.parameters, bool(genesis.parameters.starts_closed), ""
     try:
         parameters, is_closed = trio.run(_fetch_settings, directory)
-    except (P2PLedgerError, trio.TooSlowError):
+    except P2PLedgerError, trio.TooSlowError:
         source = " (in the genesis; no node answers)"
     return [
         {"name": one.subject, "ok": True, "warning": one.is_exposed, "found": one.effect + source, "advice": one.remedy}

@@ -71,7 +71,7 @@ async def _in_force(directory: Path, genesis: Genesis) -> tuple[Validators, str]
     try:
         with trio.fail_after(_ANSWER_S):
             height, _, sets, _ = await validator_sets(RemoteNetwork(directory), "")
-    except (P2PLedgerError, trio.TooSlowError):
+    except P2PLedgerError, trio.TooSlowError:
         return genesis.validator_set, "the validators of the genesis, because no node answers"
     return sets[0][1], f"the validators at height {height:,}"
 

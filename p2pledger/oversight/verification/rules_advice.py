@@ -92,7 +92,7 @@ def retention_check(directory: Path | None) -> dict[str, Any] | None:
     source = ""
     try:
         days = trio.run(_retention_days, directory)
-    except (P2PLedgerError, trio.TooSlowError):
+    except P2PLedgerError, trio.TooSlowError:
         source = " in the genesis; no node answers, so a vote may have changed that"
     found = (f"retention_days is {days}" if days else "off") + source
     advice = (
@@ -113,7 +113,7 @@ async def _in_force(directory: Path, first: int) -> tuple[int, str, bool]:
     try:
         with trio.fail_after(_ANSWER_S):
             standing = await rules_standing(RemoteNetwork(directory))
-    except (P2PLedgerError, trio.TooSlowError):
+    except P2PLedgerError, trio.TooSlowError:
         return first, f"version {first} in the genesis; no node answers, so a later one may be in force", False
     version = max(first, standing.in_force)
     to_come = [(later, epoch) for later, epoch in standing.to_come if later > version]

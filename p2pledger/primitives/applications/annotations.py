@@ -180,7 +180,7 @@ def parse_type(text: str, dialect: Dialect = Dialect.FULL) -> ValueType:
     """Return the type that has this text. Raises ValueError, since the text may come from a faulty node."""
     try:
         return _parse(ast.parse(text[: 2 * MAX_TYPE_CHARACTERS], mode="eval").body, _NAMES[dialect])
-    except (SyntaxError, ValueError, TypeError, KeyError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, TypeError, KeyError, RecursionError, MemoryError:
         raise ValueError(f"the type {text!a:.80} is unknown") from None
 
 

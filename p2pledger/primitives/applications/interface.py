@@ -7,7 +7,7 @@ import functools
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType, ModuleType
-from typing import Any, ClassVar, Concatenate, Final, Literal, NoReturn, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, ClassVar, Concatenate, Final, Literal, NoReturn, Protocol, cast, overload
 
 from p2pledger.primitives.applications.annotations import is_basic, record_types_in, type_of
 from p2pledger.primitives.applications.calls import (
@@ -32,10 +32,6 @@ HOOKS: Final = ("setup", "migrate")
 _KIND_ATTRIBUTE: Final = "__p2pledger_kind__"
 _CALLER_ATTRIBUTE: Final = "__p2pledger_caller__"
 _SUPPORTED_TYPES_HINT: Final = "See 'p2pledger docs reference/applications'"
-_P = ParamSpec("_P")
-_ContextT = TypeVar("_ContextT")
-_ResultT = TypeVar("_ResultT")
-_FunctionT = TypeVar("_FunctionT", bound=Callable[..., Any])
 
 
 class Application:
@@ -78,15 +74,15 @@ class Reject(Exception):
 
 
 class _Decorator(Protocol):
-    def __call__(
-        self, method: Callable[Concatenate[Any, _ContextT, _P], _ResultT], /
-    ) -> PublicMethod[_ContextT, _P, _ResultT]: ...
+    def __call__[ContextT, **P, ResultT](
+        self, method: Callable[Concatenate[Any, ContextT, P], ResultT], /
+    ) -> PublicMethod[ContextT, P, ResultT]: ...
 
 
 @overload
-def transaction(
-    method: Callable[Concatenate[Any, _ContextT, _P], _ResultT], /
-) -> PublicMethod[_ContextT, _P, _ResultT]: ...
+def transaction[ContextT, **P, ResultT](
+    method: Callable[Concatenate[Any, ContextT, P], ResultT], /
+) -> PublicMethod[ContextT, P, ResultT]: ...
 @overload
 def transaction(*, simulate: Literal["caller"]) -> _Decorator: ...
 def transaction(method: Any = None, /, *, simulate: str = "") -> Any:
@@ -99,7 +95,9 @@ def transaction(method: Any = None, /, *, simulate: str = "") -> Any:
 
 
 @overload
-def query(method: Callable[Concatenate[Any, _ContextT, _P], _ResultT], /) -> PublicMethod[_ContextT, _P, _ResultT]: ...
+def query[ContextT, **P, ResultT](
+    method: Callable[Concatenate[Any, ContextT, P], ResultT], /
+) -> PublicMethod[ContextT, P, ResultT]: ...
 @overload
 def query(*, access: Literal["caller"]) -> _Decorator: ...
 def query(method: Any = None, /, *, access: str = "") -> Any:
@@ -111,29 +109,33 @@ def query(method: Any = None, /, *, access: str = "") -> Any:
     return _mark(method, "query") if method else _mark_for_caller("query", "access", access)
 
 
-def _mark_for_caller(kind: str, option: str, value: str) -> Callable[[_FunctionT], _FunctionT]:
+def _mark_for_caller[FunctionT: Callable[..., Any]](
+    kind: str, option: str, value: str
+) -> Callable[[FunctionT], FunctionT]:
     if value != "caller":
         raise TypeError(f'write @{kind}, or @{kind}({option}="caller")')
 
-    def mark(method: _FunctionT) -> _FunctionT:
+    def mark(method: FunctionT) -> FunctionT:
         setattr(marked := _mark(method, kind), _CALLER_ATTRIBUTE, True)
         return marked
 
     return mark
 
 
-def scheduled(method: Callable[Concatenate[Any, _ContextT, _P], _ResultT]) -> ScheduledMethod[_ContextT, _P, _ResultT]:
+def scheduled[ContextT, **P, ResultT](
+    method: Callable[Concatenate[Any, ContextT, P], ResultT],
+) -> ScheduledMethod[ContextT, P, ResultT]:
     """Mark a method that ``Context.wake_at`` can schedule. No client can call it."""
     marked: Any = _mark(method, "scheduled")
-    return cast("ScheduledMethod[_ContextT, _P, _ResultT]", marked)
+    return cast("ScheduledMethod[ContextT, P, ResultT]", marked)
 
 
-def invariant(method: _FunctionT) -> _FunctionT:
+def invariant[FunctionT: Callable[..., Any]](method: FunctionT) -> FunctionT:
     """Mark a check that sandboxes and the simulator run after each block. It fails by raising, or returning False."""
     return _mark(method, "invariant")
 
 
-def _mark(method: _FunctionT, kind: str) -> _FunctionT:
+def _mark[FunctionT: Callable[..., Any]](method: FunctionT, kind: str) -> FunctionT:
     if not inspect.isfunction(method) or hasattr(method, _KIND_ATTRIBUTE):
         raise TypeError(f"@{kind} must be the only such decorator of a plain method")
     vars(method).update({_KIND_ATTRIBUTE: kind, "prepare": Preparer(method)})

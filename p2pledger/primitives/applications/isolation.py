@@ -26,7 +26,7 @@ import functools
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from types import FrameType, ModuleType
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 from p2pledger.primitives.applications.effects import FILES, StandIn, hide_effects
 from p2pledger.primitives.applications.metering.guards import GUARDS
@@ -66,8 +66,6 @@ _VERSION_MARK: Final = "__p2pledger_version__"
 """A global variable that is equal in all modules of one version."""
 OwnImporter = Callable[[str, Sequence[str], int], ModuleType | None]
 """Returns one of the application's own modules by name, members and level; None for any other module."""
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 
 class _Run:
@@ -96,18 +94,18 @@ def _levels_left() -> int:
     return 0
 
 
-def call_with_stack(levels: int, function: Callable[[], _T]) -> _T:
+def call_with_stack[T](levels: int, function: Callable[[], T]) -> T:
     """Call a function with exactly this many levels left. Raises StackUnavailable."""
     if (excess := _levels_left() - levels) < 0:
         raise StackUnavailable(f"an application needs {levels} free levels of Python's stack")
     return _descend(excess, function)
 
 
-def _descend(levels: int, function: Callable[[], _T]) -> _T:
+def _descend[T](levels: int, function: Callable[[], T]) -> T:
     return _descend(levels - 1, function) if levels else function()
 
 
-def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
+def ledger_entry[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function of the ledger that a method calls. It raises RecursionError without ``LEDGER_LEVELS``.
 
     The ledger's own need depends on its core and its caches. With this reserve it never matters, so the ledger's code
@@ -117,7 +115,7 @@ def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
     """
 
     @functools.wraps(function)
-    def enter(*arguments: _P.args, **options: _P.kwargs) -> _T:
+    def enter(*arguments: P.args, **options: P.kwargs) -> T:
         if _COUNTS_C_CALLS:
             _require_ledger_levels()
         elif _levels_left() < LEDGER_LEVELS:
@@ -126,7 +124,7 @@ def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
             _allow_specialising()
         try:
             return function(*arguments, **options)
-        except (InvalidInput, TypeError, ValueError):
+        except InvalidInput, TypeError, ValueError:
             if meter := active_meter():
                 meter.spend(reading_steps((arguments, options), meter.left))
             raise
@@ -137,20 +135,20 @@ def ledger_entry(function: Callable[_P, _T]) -> Callable[_P, _T]:
     return enter
 
 
-def run_isolated(
-    function: Callable[..., _T],
+def run_isolated[T](
+    function: Callable[..., T],
     arguments: tuple[object, ...],
     options: Mapping[str, object],
     arithmetic: decimal.Context,
     meter: Meter | None,
-) -> _T:
+) -> T:
     """Call a function as the table above describes. Raises MemoryError even if the function has handled it.
 
     The guards of metered code charge ``meter``.
     """
     run = _Run()
 
-    def start() -> _T:
+    def start() -> T:
         _run.set(run)
         ACTIVE_METER.set(meter)
         decimal.setcontext(arithmetic.copy())

@@ -24,7 +24,7 @@ from __future__ import annotations
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from uuid import UUID
 
 from p2pledger.primitives.applications.scalars import (
@@ -43,8 +43,8 @@ MAX_BASIC_KEY_BYTES: Final = 80
 _BYTES, _TEXT, _INTEGER, _ACCOUNT, _LARGE, _BOOL, _DATE, _DATETIME, _NEGATIVE, _ZERO, _POSITIVE = range(1, 12)
 _INVERTED: Final = bytes(reversed(range(256)))
 
-KeyPart: TypeAlias = str | bytes | int | Decimal | date | UUID | Enum
-Key: TypeAlias = KeyPart | tuple[KeyPart, ...]
+KeyPart = str | bytes | int | Decimal | date | UUID | Enum
+Key = KeyPart | tuple[KeyPart, ...]
 
 
 def encode_key(key: Key, is_basic: bool = False) -> bytes:
@@ -121,7 +121,7 @@ def is_whole_key(data: bytes) -> bool:
     """Return whether padded bytes are a key, and no mere piece of a long one."""
     try:
         return encode_key(decode_key(data)).ljust(len(data), b"\0") == data
-    except (ValueError, LookupError, ArithmeticError):
+    except ValueError, LookupError, ArithmeticError:
         return False
 
 

@@ -20,7 +20,7 @@ import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.primitives.errors import NodeStopped
 
@@ -34,14 +34,13 @@ _COUNTER_OFFSET: Final = {(3, 12): 36, (3, 13): 52}.get(sys.version_info[:2])
 """The place of ``c_recursion_remaining`` in ``PyThreadState`` (``cpython/pystate.h``), which patch releases keep."""
 _HAS_NATIVE_LIMIT: Final = sys.version_info >= (3, 12)
 _stack_size_lock: Final = threading.Lock()
-_T = TypeVar("_T")
 
 
-def call_with_native_stack(function: Callable[[], _T]) -> _T:
+def call_with_native_stack[T](function: Callable[[], T]) -> T:
     """Call a function, from Python 3.12 in a new thread with ``NATIVE_STACK_BYTES``. Raises NodeStopped without one."""
     if not _HAS_NATIVE_LIMIT:
         return function()
-    result = Future[_T]()
+    result = Future[T]()
 
     def run() -> None:
         try:

@@ -110,7 +110,7 @@ def executed_nodes(source: bytes) -> Iterator[ast.AST]:
     """Yield the syntax of a module that a node can execute. It yields nothing for bad syntax, which loading reports."""
     try:
         nodes: list[ast.AST] = [ast.parse(source)]
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return
     while nodes:
         yield (node := nodes.pop())

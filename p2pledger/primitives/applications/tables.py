@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from types import GenericAlias, ModuleType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Protocol, overload
 
 from p2pledger.primitives.applications.annotations import type_of
 from p2pledger.primitives.applications.isolation import ledger_entry
@@ -19,10 +19,6 @@ from p2pledger.primitives.applications.value_types import (
     is_scalar,
 )
 
-_KeyT = TypeVar("_KeyT")
-_RowT = TypeVar("_RowT")
-_DefaultT = TypeVar("_DefaultT")
-
 
 class Context(Protocol):
     """The part of a method's ``ctx`` that a table uses."""
@@ -31,7 +27,7 @@ class Context(Protocol):
     def store(self) -> Any: ...
 
 
-class Table(Generic[_KeyT, _RowT]):
+class Table[KeyT, RowT]:
     """Rows of one type under keys of one type. Declare it at the top level of a module:
 
         SEATS = Table[str, Seat]("seat")
@@ -59,7 +55,7 @@ class Table(Generic[_KeyT, _RowT]):
         def __class_getitem__(cls, types: object) -> GenericAlias:
             return _TableOfTypes(cls, types)
 
-    def key(self, key: _KeyT) -> tuple[KeyPart, ...]:
+    def key(self, key: KeyT) -> tuple[KeyPart, ...]:
         """Return the key in the store, as ``LightClient.application_value`` takes it."""
         if self._only_part is not None:
             return (self.name, key) if type(key) is self._exact_key else self._prefix((key,))  # type: ignore[return-value]
@@ -76,29 +72,29 @@ class Table(Generic[_KeyT, _RowT]):
                 raise mismatch.within(f"part {len(plain)} of a key of the table {self.name}", wanted) from None
         return plain
 
-    def decode(self, value: object) -> _RowT:
+    def decode(self, value: object) -> RowT:
         """Return the row for a plain value of the store, such as a proved one."""
         try:
-            row: _RowT = self._row.from_plain(value)
+            row: RowT = self._row.from_plain(value)
         except TypeMismatch as mismatch:
             raise mismatch.within(f"the stored {self.name}", self._row) from None
         return row
 
     @overload
-    def get(self, ctx: Context, key: _KeyT) -> _RowT | None: ...
+    def get(self, ctx: Context, key: KeyT) -> RowT | None: ...
     @overload
-    def get(self, ctx: Context, key: _KeyT, default: _DefaultT) -> _RowT | _DefaultT: ...
-    def get(self, ctx: Context, key: _KeyT, default: Any = None) -> Any:
+    def get[DefaultT](self, ctx: Context, key: KeyT, default: DefaultT) -> RowT | DefaultT: ...
+    def get(self, ctx: Context, key: KeyT, default: Any = None) -> Any:
         """Return the row under a key, or ``default`` if there is none."""
         value = ctx.store.get((self.name, key) if type(key) is self._exact_key else self.key(key))
         return default if value is None else self.decode(value)
 
-    def has(self, ctx: Context, key: _KeyT) -> bool:
+    def has(self, ctx: Context, key: KeyT) -> bool:
         """Return whether there is a row under a key."""
         return self.key(key) in ctx.store
 
     @ledger_entry  # It runs no constructor, and the ledger's code is faster than the application's.
-    def put(self, ctx: Context, key: _KeyT, row: _RowT) -> None:
+    def put(self, ctx: Context, key: KeyT, row: RowT) -> None:
         """Write a row."""
         try:
             value = self._row.to_plain(row)
@@ -106,7 +102,7 @@ class Table(Generic[_KeyT, _RowT]):
             raise mismatch.within(self.name, self._row) from None
         ctx.store._assign((self.name, key) if type(key) is self._exact_key else self.key(key), value)
 
-    def delete(self, ctx: Context, key: _KeyT) -> None:
+    def delete(self, ctx: Context, key: KeyT) -> None:
         """Delete a row. It need not exist."""
         del ctx.store[self.key(key)]
 
@@ -114,10 +110,10 @@ class Table(Generic[_KeyT, _RowT]):
         self,
         ctx: Context,
         *prefix: KeyPart,
-        after: _KeyT | None = None,
+        after: KeyT | None = None,
         limit: int | None = None,
         reverse: bool = False,
-    ) -> Iterator[tuple[_KeyT, _RowT]]:
+    ) -> Iterator[tuple[KeyT, RowT]]:
         """Yield (key, row) for the keys that begin with these parts, as ``Store.scan`` does."""
         if len(prefix) > len(self._key_parts):
             raise ValueError(f"a key of the table {self.name} has only {len(self._key_parts)} parts")
@@ -125,7 +121,7 @@ class Table(Generic[_KeyT, _RowT]):
         rows = ctx.store.scan(*self._prefix(prefix), after=start, limit=limit, reverse=reverse)
         return (self.decode_entry(key, value) for key, value in rows)
 
-    def decode_entry(self, key: tuple[Any, ...], value: object) -> tuple[_KeyT, _RowT]:
+    def decode_entry(self, key: tuple[Any, ...], value: object) -> tuple[KeyT, RowT]:
         try:
             if len(key) != 1 + len(self._key_parts):
                 raise TypeMismatch

@@ -13,7 +13,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from itertools import pairwise
 from keyword import iskeyword
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from uuid import UUID
 
 from p2pledger.primitives.applications.metering.meter import active_meter
@@ -35,7 +35,7 @@ from p2pledger.primitives.applications.scalars import (
 )
 from p2pledger.primitives.applications.values import CONVERSION_STEPS, encode_value
 
-Convert: TypeAlias = Callable[[str, Any], object] | None
+type Convert = Callable[[str, Any], object] | None
 """Gets the text of a scalar type and a value of another type, and may return a replacement."""
 _ITEM_STEPS: Final = 3
 _MODEL_STEPS: Final = 100
@@ -91,7 +91,7 @@ class AnyType(ValueType):
             meter.spend(CONVERSION_STEPS + reading_steps(value, meter.left))
         try:
             encode_value(value, meter)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise TypeMismatch("is not a value") from None
         return value
 
@@ -174,7 +174,7 @@ class Choice(ValueType):
     def from_plain(self, plain: Any, is_untrusted: bool = False) -> Any:
         try:
             return self._members[type(plain), plain]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             raise TypeMismatch from None
 
 

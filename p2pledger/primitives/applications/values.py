@@ -162,7 +162,7 @@ def decode_value(data: bytes, *, is_basic: bool = False) -> Any:
             unpacker.feed(data)
             unpacker.skip()
         return msgpack.unpackb(data, ext_hook=_decode_account if is_basic else _decode_extension)
-    except (ValueError, TypeError, OverflowError, msgpack.UnpackException):
+    except ValueError, TypeError, OverflowError, msgpack.UnpackException:
         pass
     raise ValueError("the bytes are not a value")
 

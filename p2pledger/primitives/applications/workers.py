@@ -8,9 +8,7 @@ a sandbox or the simulator, there are none, and everything runs in place.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
-
-_T = TypeVar("_T")
+from typing import Any, Final, NamedTuple, Protocol
 
 
 class TrialFailed(Exception):
@@ -40,9 +38,9 @@ class Workers(Protocol):
     failed_versions: set[VersionName]
     """The versions of which a run has failed since the node's start."""
 
-    def run_each(
-        self, version: VersionName, function: Callable[..., _T], state: Any, items: Sequence[tuple[Any, ...]]
-    ) -> list[_T | TrialFailed]:
+    def run_each[T](
+        self, version: VersionName, function: Callable[..., T], state: Any, items: Sequence[tuple[Any, ...]]
+    ) -> list[T | TrialFailed]:
         """Return ``function(state, *item)`` for the first items, and at least for one. A failure is the last result.
 
         The function can only ``get`` and ``scan`` the state. It, the items and the results are pickled.

@@ -33,7 +33,7 @@ def build_bundle(identifiers: Sequence[bytes]) -> tuple[bytes, list[bytes]]:
     levels = [[tagged_hash(BUNDLE_NODE_TAG, each) for each in identifiers]]
     while len(nodes := levels[-1]) > 1:
         unpaired = nodes[len(nodes) // 2 * 2 :]
-        levels.append([*map(_parent, nodes[::2], nodes[1::2]), *unpaired])
+        levels.append([*map(_parent, nodes[::2], nodes[1::2], strict=False), *unpaired])
     [root] = levels.pop()
     paths = [b""]
     for nodes in reversed(levels):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
+from typing import Annotated, Any, ClassVar, Final, Self
 
 from p2pledger import core
 from p2pledger.primitives.codec import Fields, Value, decode, encode
@@ -44,13 +44,13 @@ MAX_ADDRESSES: Final = 256
 """The maximum number of addresses in one answer."""
 MAX_WITNESSES: Final = 1_024
 """The maximum number of other nodes in one ``Confirmation``."""
-RuleNamesByIndex: TypeAlias = tuple[tuple[int, Annotated[str, within(1, MAX_RULE_BYTES)]], ...]
+RuleNamesByIndex = tuple[tuple[int, Annotated[str, within(1, MAX_RULE_BYTES)]], ...]
 """Pairs of a transaction's index and the name of the rule that refused it, if any, sorted by index."""
 _MAX_DIGESTS: Final = 64
 _MAX_BLOCKS: Final = 1_024
 _MAX_SUBMITTED: Final = 4_096
 _MAX_RESULTS: Final = 1_000_000
-_Topic: TypeAlias = Annotated[int, within(0, 255)]
+_Topic = Annotated[int, within(0, 255)]
 
 
 @dataclass(frozen=True, slots=True)

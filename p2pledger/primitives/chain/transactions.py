@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final
 
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.bundles import MAX_PATH_HASHES, build_bundle, bundle_message
@@ -292,7 +292,7 @@ class SetFinality(Operation):
     """The depth in blocks at which a block counts as final. 0 leaves it to the engine."""
 
 
-_ValidatorField: TypeAlias = Annotated[Validator, Record("seat", Validator)]
+_ValidatorField = Annotated[Validator, Record("seat", Validator)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
@@ -16,8 +16,8 @@ MAX_CLASSES: Final = 8
 MAX_CANDIDATES: Final = 32
 FOR, AGAINST, ABSTAIN = "for", "against", "abstain"
 
-ChoiceName: TypeAlias = Annotated[str, f.Text("choice", 1, 64)]
-VotesPerShare: TypeAlias = Annotated[int, f.Number("votes", 1, 1_000_000)]
+ChoiceName = Annotated[str, f.Text("choice", 1, 64)]
+VotesPerShare = Annotated[int, f.Number("votes", 1, 1_000_000)]
 
 
 class MajorityBase(IntEnum):

@@ -6,7 +6,7 @@ A *posting* is an indication of interest, a request for quotes or a firm quote.
 from __future__ import annotations
 
 from math import gcd, lcm
-from typing import Annotated, Any, ClassVar, Final, TypeAlias
+from typing import Annotated, Any, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -205,7 +205,7 @@ class WithdrawPosting(Operation):
     posting: Reference
 
 
-Posting: TypeAlias = PostIndication | RequestQuotes | SendQuote
+Posting = PostIndication | RequestQuotes | SendQuote
 
 BOARD_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     PostIndication, RequestQuotes, SendQuote, AcceptQuote, DeclinePosting, WithdrawPosting,

@@ -9,7 +9,7 @@ machines know.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
@@ -40,9 +40,9 @@ class Lateness(IntEnum):
     MOVE = 1
 
 
-_Holiday: TypeAlias = Annotated[int, fields.Day("holiday")]
-_WorkingDay: TypeAlias = Annotated[int, fields.Day("working_day")]
-_CalendarName: TypeAlias = Annotated[str, within(1, 16)]
+_Holiday = Annotated[int, fields.Day("holiday")]
+_WorkingDay = Annotated[int, fields.Day("working_day")]
+_CalendarName = Annotated[str, within(1, 16)]
 
 
 @dataclass(frozen=True, slots=True)

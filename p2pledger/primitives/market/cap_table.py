@@ -6,7 +6,7 @@ A *company* is the account that issues its share classes. Days are UTC days. Rul
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.vesting import MAX_CONDITIONS, Allocation, VestingCondition
@@ -25,7 +25,7 @@ MAX_DETAILS_BYTES: Final = 12_000
 MAX_IMPORTED: Final = 32
 """The maximum number of entries, or holdings, in one import operation."""
 
-Label: TypeAlias = Annotated[str, f.Text("label", 1, 48)]
+Label = Annotated[str, f.Text("label", 1, 48)]
 """The name of a certificate or a grant within its company, such as ``CS-12``."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 from hashlib import sha256
-from typing import Annotated, ClassVar, Final, TypeAlias, get_args
+from typing import Annotated, ClassVar, Final, get_args
 
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
@@ -37,7 +37,7 @@ movement.
 MAX_PAST_CERTIFICATES: Final = 512
 """The maximum number of live certificates for one holding while a company's history is imported."""
 
-_RatioTerm: TypeAlias = Annotated[int, within(1, U64_MAX)]
+_RatioTerm = Annotated[int, within(1, U64_MAX)]
 
 
 class Occasion(IntEnum):
@@ -118,7 +118,7 @@ class GrantSplit(Operation):
     denominator: _RatioTerm
 
 
-Event: TypeAlias = (
+Event = (
     Company
     | Certificates
     | Split

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -82,10 +82,10 @@ class Default(IntEnum):
     ACCEPT = 1
 
 
-_Name: TypeAlias = Annotated[str, within(1, 64)]
-_Role: TypeAlias = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
-_Roles: TypeAlias = Annotated[tuple[_Role, ...], within(1, 10), ASCENDING]
-_Percent: TypeAlias = Annotated[int, within(0, 99)]
+_Name = Annotated[str, within(1, 64)]
+_Role = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
+_Roles = Annotated[tuple[_Role, ...], within(1, 10), ASCENDING]
+_Percent = Annotated[int, within(0, 99)]
 
 
 class Change:

@@ -5,7 +5,7 @@ A *channel* is a party's named log. The ledger orders its entries and keeps thei
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields as f
@@ -21,8 +21,8 @@ MAX_MEMBERS: Final = 32
 IDEMPOTENT_COMMAND_TAG: Final = b"\xf2"
 """The first byte of an entry's header if the header is an idempotency key."""
 
-_Name: TypeAlias = Annotated[str, f.Text("channel", 1, MAX_NAME_BYTES)]
-_Members: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_MEMBERS), ASCENDING]
+_Name = Annotated[str, f.Text("channel", 1, MAX_NAME_BYTES)]
+_Members = Annotated[tuple[Account, ...], within(0, MAX_MEMBERS), ASCENDING]
 _CHANNELS_ARTICLE: Final = ArticleTerms(60, "parties keep channels, and their writers append entries")
 
 

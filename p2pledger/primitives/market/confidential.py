@@ -9,7 +9,7 @@ docs/reference/protocol/confidential.md.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import NOTE_TAG, POOL_TAG, TICKET_TAG, tagged_hash
@@ -34,10 +34,10 @@ MAX_NAMED_NOTES: Final = 64
 
 _POOL_PREFIX: Final = 2 * POOL_TAG
 
-_GroupElement: TypeAlias = Annotated[bytes, within(32, 32)]
-_Ciphertext: TypeAlias = Annotated[bytes, within(96, 96)]
-_ValidityProof: TypeAlias = Annotated[bytes, within(160, 160)]
-_Notes: TypeAlias = Annotated[tuple[Reference, ...], within(1, MAX_NAMED_NOTES), ASCENDING]
+_GroupElement = Annotated[bytes, within(32, 32)]
+_Ciphertext = Annotated[bytes, within(96, 96)]
+_ValidityProof = Annotated[bytes, within(160, 160)]
+_Notes = Annotated[tuple[Reference, ...], within(1, MAX_NAMED_NOTES), ASCENDING]
 
 
 def pool_account(asset: bytes) -> bytes:
@@ -409,7 +409,7 @@ class ClosePool(Operation):
     asset: AssetName
 
 
-LegOperation: TypeAlias = EnterPool | TransferNotes | LeavePool
+LegOperation = EnterPool | TransferNotes | LeavePool
 
 
 def net_units(operation: LegOperation) -> int:

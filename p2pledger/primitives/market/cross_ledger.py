@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
@@ -39,12 +39,12 @@ PROOF_STEP_BYTES: Final = 34
 TABLES_BYTES: Final = 6 * 32
 _MAX_TERMS_BYTES: Final = 32_768
 
-_Refusers: TypeAlias = Annotated[tuple[Annotated[bytes, fields.Account("refuser")], ...], within(0, 8), ASCENDING]
-_Calendar: TypeAlias = Annotated[str, within(0, 16)]
-_Header: TypeAlias = Annotated[bytes, fields.Blob("header", 1, 1_024)]
-_Bytes: TypeAlias = Annotated[bytes, within(0, 24_576)]
+_Refusers = Annotated[tuple[Annotated[bytes, fields.Account("refuser")], ...], within(0, 8), ASCENDING]
+_Calendar = Annotated[str, within(0, 16)]
+_Header = Annotated[bytes, fields.Blob("header", 1, 1_024)]
+_Bytes = Annotated[bytes, within(0, 24_576)]
 """An encoded certificate or row proof. The size limit is enough for 300 validators, and lets two fit a transaction."""
-_MerklePath: TypeAlias = Annotated[bytes, within(0, 160 * PROOF_STEP_BYTES)]
+_MerklePath = Annotated[bytes, within(0, 160 * PROOF_STEP_BYTES)]
 
 
 class TradeVote(IntEnum):

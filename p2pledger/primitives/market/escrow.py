@@ -5,7 +5,7 @@ Rules: ``escrow/rules.py``; codes and schemas: docs/reference/operations.md.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
@@ -17,7 +17,7 @@ from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, 
 _MAX_SIGNERS: Final = 16
 
 
-_Signer: TypeAlias = Annotated[bytes, fields.Account("signer")]
+_Signer = Annotated[bytes, fields.Account("signer")]
 
 
 @dataclass(frozen=True, slots=True)

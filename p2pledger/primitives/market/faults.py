@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import Account
@@ -12,7 +12,7 @@ from p2pledger.primitives.schema.schemas import Operation, within
 TASK_BYTES: Final = 41
 """The size of a scheduled task's identifier, which is its key in the queue: time, kind and reference."""
 
-_Task: TypeAlias = Annotated[bytes, within(TASK_BYTES, TASK_BYTES)]
+_Task = Annotated[bytes, within(TASK_BYTES, TASK_BYTES)]
 
 
 _PARKED_TASKS_ARTICLE: Final = ArticleTerms(59, "parties and operators retry or cancel parked tasks", fixed=True)

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -24,8 +24,8 @@ MAX_CHANGE_BYTES: Final = 4_096
 NO_CHANGE: Final = 0
 """The number of the option "no change", which every proposal has. The other options count from 1."""
 
-_Change: TypeAlias = Annotated[bytes, fields.Blob("change", 1, MAX_CHANGE_BYTES)]
-_Title: TypeAlias = Annotated[str, within(1, 200)]
+_Change = Annotated[bytes, fields.Blob("change", 1, MAX_CHANGE_BYTES)]
+_Title = Annotated[str, within(1, 200)]
 
 
 @dataclass(frozen=True, slots=True)

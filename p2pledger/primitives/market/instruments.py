@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
@@ -54,7 +54,7 @@ def is_valid_currency(text: str) -> bool:
     return _CURRENCY_PATTERN.fullmatch(text) is not None
 
 
-_Document: TypeAlias = Annotated[bytes, fields.Digest("document")]
+_Document = Annotated[bytes, fields.Digest("document")]
 
 
 @dataclass(frozen=True, slots=True)

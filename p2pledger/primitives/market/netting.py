@@ -6,7 +6,7 @@ A *market* is the calendar that its instructions name. Rules: ``market/features/
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
@@ -15,7 +15,7 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
 from p2pledger.primitives.schema.schemas import ASCENDING, OPTIONAL, Operation, in_smallest_units, within
 
-_Market: TypeAlias = Annotated[str, within(1, 16)]
+_Market = Annotated[str, within(1, 16)]
 
 
 class NettingMode(IntEnum):

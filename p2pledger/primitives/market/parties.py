@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from enum import IntEnum
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import MAX_PARTY_NAME_BYTES, object_id
@@ -108,7 +108,7 @@ def is_valid_country(text: str) -> bool:
     return _COUNTRY_PATTERN.fullmatch(text) is not None
 
 
-_Role: TypeAlias = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
+_Role = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
 
 
 _PERMISSIONS_ARTICLE: Final = ArticleTerms(

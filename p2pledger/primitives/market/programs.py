@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.chain.parameters import CALL_WORK, MAX_GAS, WAKE_UP_GAS
 from p2pledger.primitives.deferred import dataclass
@@ -37,8 +37,8 @@ class Allowance(SchemaRecord):
     amount: Amount
 
 
-Allowances: TypeAlias = Annotated[tuple[Allowance, ...], within(0, MAX_ALLOWANCES)]
-Slots: TypeAlias = Annotated[int, within(0, MAX_SLOTS)]
+Allowances = Annotated[tuple[Allowance, ...], within(0, MAX_ALLOWANCES)]
+Slots = Annotated[int, within(0, MAX_SLOTS)]
 
 
 _CALLING_ARTICLE: Final = ArticleTerms(49, "owners call programs")
@@ -192,7 +192,7 @@ PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     GrowProgram,
     SweepProgram,
 )
-RunningOperation: TypeAlias = DeployProgram | CallProgram | WakeProgram
+RunningOperation = DeployProgram | CallProgram | WakeProgram
 """The operations that run a program's code."""
 _CODE_RUNNING_OPERATIONS: Final = DeployProgram, CallProgram, WakeProgram
 

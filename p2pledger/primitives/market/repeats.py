@@ -158,7 +158,7 @@ def _contract_salt(contract: AgreeContract) -> bytes:
         terms, sides = dict(pairs), (contract.by, contract.other)
         first, second = reversed(sides) if terms.get("contractRole") in SECOND_ROLES else sides
         return _salt_of("contract", first, second, _without_viewpoint(pairs)) if "contractID" in terms else b""
-    except (PeerFault, LookupError, TypeError, ValueError):
+    except PeerFault, LookupError, TypeError, ValueError:
         return b""
 
 

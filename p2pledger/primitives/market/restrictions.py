@@ -6,7 +6,7 @@ Every other holder is an *investor*.
 
 from __future__ import annotations
 
-from typing import Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -23,8 +23,8 @@ MAX_REPRESENTATIVES: Final = 12
 MAX_PERIOD_DAYS: Final = 90
 """The maximum number of days that the company or the investors may be given to decide on a sale."""
 
-_Representatives: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_REPRESENTATIVES), ASCENDING]
-_Days: TypeAlias = Annotated[int, within(1, MAX_PERIOD_DAYS)]
+_Representatives = Annotated[tuple[Account, ...], within(0, MAX_REPRESENTATIVES), ASCENDING]
+_Days = Annotated[int, within(1, MAX_PERIOD_DAYS)]
 
 
 _SELLING_ARTICLE: Final = ArticleTerms(42, "companies restrict their shares, and holders sell them")

@@ -8,7 +8,7 @@ docs/reference/protocol/rscoin.md.
 from __future__ import annotations
 
 from struct import Struct
-from typing import Annotated, ClassVar, Final, NamedTuple, TypeAlias
+from typing import Annotated, ClassVar, Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.primitives.deferred import dataclass
@@ -44,8 +44,8 @@ _HEAD_TAG: Final = b"p2pl.nh1"
 _NOTE_STRUCT: Final = Struct(f">{NOTE_ID_BYTES}s32sQ32s")
 NOTE_BYTES: Final = _NOTE_STRUCT.size
 
-NoteId: TypeAlias = Annotated[bytes, within(NOTE_ID_BYTES, NOTE_ID_BYTES)]
-MerklePath: TypeAlias = Annotated[tuple[Digest, ...], within(0, 40)]
+NoteId = Annotated[bytes, within(NOTE_ID_BYTES, NOTE_ID_BYTES)]
+MerklePath = Annotated[tuple[Digest, ...], within(0, 40)]
 
 
 def scheme_id(network_id: bytes, asset: bytes) -> bytes:
@@ -110,8 +110,8 @@ class NoteRoot:
         return core.merkle_verify(self.root, note.encode(), index, self.count, path)
 
 
-Mintettes: TypeAlias = Annotated[tuple[MintetteAddress, ...], within(SHARD_SIZE, SHARD_SIZE * MAX_SHARDS)]
-NoteRoots: TypeAlias = Annotated[tuple[NoteRoot, ...], within(1, MAX_SHARDS)]
+Mintettes = Annotated[tuple[MintetteAddress, ...], within(SHARD_SIZE, SHARD_SIZE * MAX_SHARDS)]
+NoteRoots = Annotated[tuple[NoteRoot, ...], within(1, MAX_SHARDS)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from enum import IntEnum
 from fractions import Fraction
 from itertools import accumulate, pairwise
 from math import lcm
-from typing import Annotated, Final, NamedTuple, TypeAlias
+from typing import Annotated, Final, NamedTuple
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields as f
@@ -31,7 +31,7 @@ MAX_TERM: Final = 2**32 - 1
 """The maximum numerator or denominator of the portion that a condition vests."""
 LAST_DAY: Final = day_of_text("9999-12-31")
 
-ConditionName: TypeAlias = Annotated[str, f.Text("condition", 1, 64)]
+ConditionName = Annotated[str, f.Text("condition", 1, 64)]
 
 
 class Allocation(IntEnum):

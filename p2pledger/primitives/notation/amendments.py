@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -18,7 +18,6 @@ from p2pledger.primitives.schema.fields import Account, Field
 from p2pledger.primitives.schema.schemas import Operation, operation_name, schema_of
 from p2pledger.primitives.text.dates import time_text
 
-_AmendmentT = TypeVar("_AmendmentT")
 _EXPIRY: Final = "until_ms"
 
 
@@ -36,14 +35,14 @@ def parse_key(kind: type[Any], fields: Mapping[str, PlainValue], names: Names) -
     )
 
 
-def parse_amendment(
-    kind: type[_AmendmentT],
+def parse_amendment[AmendmentT](
+    kind: type[AmendmentT],
     fields: Mapping[str, PlainValue],
     names: Names,
     salt: bytes,
     present: TermVersions,
     now_ms: int,
-) -> _AmendmentT:
+) -> AmendmentT:
     """Build an amendment from the named fields and the ``present`` terms, without its guard fields.
 
     Raises InvalidInput ``missing_field`` for an omitted term whose present value cannot be kept, or ``bad_field``.
@@ -54,7 +53,7 @@ def parse_amendment(
         kept = _kept_terms(kind, stated, present, now_ms)
         _require_some_term(kind, fields, kept)
         kept |= remaining_items(kind, removals, kept)
-        amendment: _AmendmentT = parse_with_kept(kind, stated, names, salt, kept)
+        amendment: AmendmentT = parse_with_kept(kind, stated, names, salt, kept)
         require_removed(amendment, removals)
         _require_same_basis(amendment, kept, present)
         if isinstance(amendment, Operation):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.fields import (
@@ -39,7 +39,7 @@ from p2pledger.primitives.schema.fields import (
 from p2pledger.primitives.schema.schemas import ListOf, Record, Row, SchemaFields
 from p2pledger.primitives.text.dates import WEEKDAYS
 
-PlainValue: TypeAlias = Any
+type PlainValue = Any
 """A str, int, bool or bytes, a sequence of such values, or a mapping from field names to them."""
 
 _EXAMPLES: Final[Mapping[type[Field], str]] = {

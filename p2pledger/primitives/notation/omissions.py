@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from fractions import Fraction
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text, is_valid_isin
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
     from p2pledger.primitives.market.repos import OpenRepo
 
-_Written: TypeAlias = Mapping[str, PlainValue]
-_Decimals: TypeAlias = Mapping[bytes, int]
+type _Written = Mapping[str, PlainValue]
+type _Decimals = Mapping[bytes, int]
 
 
 def require_stated_terms(operation: Operation, fields: _Written, decimals: _Decimals) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache, partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.primitives.chain.transactions import Stake
 from p2pledger.primitives.codec import U64_MAX, Fields
@@ -97,9 +97,9 @@ class _Context:
         """Whether a node would accept everything that was parsed so far."""
 
 
-_Parser: TypeAlias = Callable[[PlainValue, _Context, bytes], Any]
+type _Parser = Callable[[PlainValue, _Context, bytes], Any]
 """Its last argument is the asset of an amount."""
-_AssetFinder: TypeAlias = Callable[[dict[str, Any], Names], bytes]
+type _AssetFinder = Callable[[dict[str, Any], Names], bytes]
 
 
 def parse_operation(name: str, fields: Mapping[str, PlainValue], names: Names, salt: bytes = b"") -> Operation:
@@ -117,7 +117,7 @@ def try_parse_operation(
     notes: list[str] = []
     try:
         operation = _parse_operation(name, fields, _Context(names, notes.append, allows_abbreviations=False), salt)
-    except (_Abbreviated, InvalidInput):
+    except _Abbreviated, InvalidInput:
         return None
     for note in notes:
         echo(note)

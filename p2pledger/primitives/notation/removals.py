@@ -7,7 +7,7 @@ keeps all other present items, also one that a colleague has just added. Items b
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Set
-from typing import Any, TypeAlias
+from typing import Any
 
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.errors import InvalidInput
@@ -19,7 +19,7 @@ from p2pledger.primitives.schema.amendments import TermVersions, term_fields
 from p2pledger.primitives.schema.fields import Field
 from p2pledger.primitives.schema.schemas import ListOf, Record
 
-Removals: TypeAlias = Mapping[str, Set[Any]]
+type Removals = Mapping[str, Set[Any]]
 """The identities of the items to remove, by the name of their list."""
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import MAX_REFERENCE_BYTES, MAX_SYMBOL_BYTES, Side, TimeInForce
@@ -11,8 +11,8 @@ from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import AssetName, Digest
 from p2pledger.primitives.schema.schemas import within
 
-_OptionalId: TypeAlias = Annotated[bytes, within(0, 32)]
-_OwnReference: TypeAlias = Annotated[str, within(0, MAX_REFERENCE_BYTES)]
+_OptionalId = Annotated[bytes, within(0, 32)]
+_OwnReference = Annotated[str, within(0, MAX_REFERENCE_BYTES)]
 
 
 class ExecutionKind(IntEnum):

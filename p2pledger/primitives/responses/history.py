@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from enum import IntEnum
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.codec import Value, decode, encode
@@ -47,11 +47,11 @@ orders, which leave the state even without retention.
 """
 
 _MAX_HEADER_BYTES: Final = 1_024
-_ShortText: TypeAlias = Annotated[str, within(0, 64)]
-_Reference: TypeAlias = Annotated[bytes, within(0, 32)]
+_ShortText = Annotated[str, within(0, 64)]
+_Reference = Annotated[bytes, within(0, 32)]
 MAX_BUCKET: Final = 7
 """The highest number of a holding's bucket (``market/buckets.py``)."""
-_BucketNumber: TypeAlias = Annotated[int, within(0, MAX_BUCKET)]
+_BucketNumber = Annotated[int, within(0, MAX_BUCKET)]
 
 
 class DealingKind(IntEnum):
@@ -115,7 +115,7 @@ MOVEMENT_FIELD_COUNT: Final = 10
 ENTRY_KINDS: Final[tuple[type[MovementEntry], type[DealingEntry]]] = (MovementEntry, DealingEntry)
 """The kinds of entry. An entry is stored as [transaction, index in this list, field, ...]."""
 
-RowVersion: TypeAlias = tuple[int, bytes, bytes | None]
+RowVersion = tuple[int, bytes, bytes | None]
 """A row after a block, as (table, key, row). The row is None if it was deleted."""
 
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.schema.schemas import generate_function, reader_of, schema_of
 
 MAX_RESPONSE_BYTES: Final = 1_048_576
-_T = TypeVar("_T")
 
 
 def pack(statement: object) -> bytes:
@@ -26,10 +25,10 @@ def _packer(kind: Any) -> Callable[[object], bytes]:
     return packer
 
 
-def unpack(kind: type[_T], data: bytes) -> _T:
+def unpack[T](kind: type[T], data: bytes) -> T:
     """Decode a response of this kind. Raises PeerFault if the bytes are invalid."""
     values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
     if type(values) is not tuple or not values or values[0] != 1:
         raise PeerFault(f"{kind.__name__} is not an array of version 1", code="malformed")
-    read: _T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(schema_of(kind))))
+    read: T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(schema_of(kind))))
     return read

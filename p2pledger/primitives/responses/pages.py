@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.netting import LossLine
@@ -20,8 +20,6 @@ from p2pledger.primitives.responses.views import (
     TaskLine,
 )
 from p2pledger.primitives.schema.schemas import schema_of
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +101,7 @@ class LossesPage:
     next: bytes
 
 
-def merge_pages(kind: type[_T], pages: Sequence[Any]) -> _T:
+def merge_pages[T](kind: type[T], pages: Sequence[Any]) -> T:
     """Merge pages into one unpaged response of type ``kind``, with all lines and the last page's other fields."""
     values = {each.name: getattr(pages[-1], each.name) for each in schema_of(kind)}
     return kind(**{**values, "lines": tuple([line for page in pages for line in page.lines])})

@@ -7,7 +7,7 @@ are the array on the wire. Views have versioned responses of their own, in ``vie
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final, Self, TypeAlias
+from typing import Annotated, Any, Final, Self
 
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
@@ -38,10 +38,10 @@ SMALL_VIEWS: Final = (
 )
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
-_Name: TypeAlias = Annotated[str, within(0, 64)]
-_ShortText: TypeAlias = Annotated[str, within(0, 32)]
-_MessageText: TypeAlias = Annotated[str, within(0, 1_024)]
-_RuleName: TypeAlias = Annotated[str, within(0, MAX_RULE_BYTES)]
+_Name = Annotated[str, within(0, 64)]
+_ShortText = Annotated[str, within(0, 32)]
+_MessageText = Annotated[str, within(0, 1_024)]
+_RuleName = Annotated[str, within(0, MAX_RULE_BYTES)]
 
 
 class Reply(SchemaRecord):

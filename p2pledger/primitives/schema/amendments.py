@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from hashlib import sha256
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, Final, NamedTuple, cast
 
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
@@ -30,7 +30,6 @@ from p2pledger.primitives.frozen_records import cache_per_class, replace
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.schemas import OPTIONAL, SchemaFields, schema_of, since, within
 
-_RecordT = TypeVar("_RecordT")
 _DIGEST_TAG: Final = b"p2pledger/terms/1"
 
 _SINCE: Final = since(Gate.GUARDED_AMENDMENTS.since)
@@ -41,10 +40,10 @@ GUARD_FIELDS: Final = {
 }
 """The last fields of every amendment, with their meanings."""
 
-ChangedTerms: TypeAlias = Annotated[tuple[Annotated[str, fields.Text("term", 1, 32)], ...], within(0, 32), _SINCE]
-ReplacedDigest: TypeAlias = Annotated[bytes, fields.Digest("digest"), OPTIONAL, _SINCE]
+ChangedTerms = Annotated[tuple[Annotated[str, fields.Text("term", 1, 32)], ...], within(0, 32), _SINCE]
+ReplacedDigest = Annotated[bytes, fields.Digest("digest"), OPTIONAL, _SINCE]
 
-TermVersions: TypeAlias = tuple[tuple[bytes, ...], ...]
+TermVersions = tuple[tuple[bytes, ...], ...]
 """The versions of a record's terms, each with the encoded value of every term. It is empty without a record."""
 
 
@@ -101,17 +100,17 @@ def changed_terms(amendment: Any, present: TermVersions) -> tuple[str, ...]:
     return tuple([term.name for at, term in terms if any(version[at] != stated[at] for version in present)])
 
 
-def with_guard(amendment: _RecordT, present: TermVersions) -> _RecordT:
+def with_guard[RecordT](amendment: RecordT, present: TermVersions) -> RecordT:
     """Return an amendment that applies only while these terms are in force."""
     return _with_fields(amendment, changed_terms(amendment, present), sha256(_DIGEST_TAG + encode(present)).digest())
 
 
-def without_guard(amendment: _RecordT) -> _RecordT:
+def without_guard[RecordT](amendment: RecordT) -> RecordT:
     return _with_fields(amendment, (), b"")
 
 
-def _with_fields(amendment: _RecordT, changed: tuple[str, ...], digest: bytes) -> _RecordT:
-    guarded: _RecordT = replace(cast("Any", amendment), changed_terms=changed, replaced_digest=digest)
+def _with_fields[RecordT](amendment: RecordT, changed: tuple[str, ...], digest: bytes) -> RecordT:
+    guarded: RecordT = replace(cast("Any", amendment), changed_terms=changed, replaced_digest=digest)
     return guarded
 
 

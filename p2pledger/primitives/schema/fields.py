@@ -11,7 +11,7 @@ from dataclasses import field
 from enum import Enum, IntEnum, StrEnum
 from functools import cache
 from types import MappingProxyType
-from typing import Any, ClassVar, Final, TypeAlias, TypeVar
+from typing import Any, ClassVar, Final
 
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.deferred import dataclass
@@ -23,9 +23,8 @@ ANY_SIZE: Final = U32_MAX
 """The maximum length of a field that is limited only by the size of the whole message."""
 _MAX_DIGITS: Final = 128
 _ADDED_MEMBERS: Final[dict[type[Enum], dict[str, int]]] = {}
-_Enumeration = TypeVar("_Enumeration", bound=type[Enum])
 
-Shape: TypeAlias = tuple[Any, ...]
+Shape = tuple[Any, ...]
 """A field's schema as the cores check it, without its name and meaning.
 
 `("bytes", least, most)`, `("bytes or nothing", width)`, `("number", least, most)`, `("switch",)`, `("text", least,
@@ -300,13 +299,13 @@ class Day(Field):
         return ("number", 0, U32_MAX)
 
 
-def added_in(rules_version: int, *names: str) -> Callable[[_Enumeration], _Enumeration]:
+def added_in[Enumeration: type[Enum]](rules_version: int, *names: str) -> Callable[[Enumeration], Enumeration]:
     """Decorate an enumeration whose last members, ``names``, came with a later rules version.
 
     Every operation and governance change that holds one of them then needs that version.
     """
 
-    def decorate(kind: _Enumeration) -> _Enumeration:
+    def decorate(kind: Enumeration) -> Enumeration:
         if unknown := set(names).difference(kind.__members__):
             raise TypeError(f"{kind.__name__} has no member {min(unknown)}")
         _ADDED_MEMBERS.setdefault(kind, {}).update(dict.fromkeys(names, rules_version))

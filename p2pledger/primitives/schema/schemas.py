@@ -49,7 +49,6 @@ from typing import (
     ClassVar,
     Final,
     Self,
-    TypeAlias,
     Union,
     get_args,
     get_origin,
@@ -228,7 +227,7 @@ class Maybe(Field):
         return None if value is None else self.item.read(Fields((value,), what=self.name, count=1))
 
 
-SchemaFields: TypeAlias = tuple[Field, ...]
+SchemaFields = tuple[Field, ...]
 
 
 def values_of(schema: SchemaFields, record: Any) -> tuple[Value, ...]:

@@ -10,14 +10,12 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Mapping
 from types import UnionType
-from typing import Any, Final, NoReturn, Self, TypeVar, cast, get_args, get_origin
+from typing import Any, Final, NoReturn, Self, cast, get_args, get_origin
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggest_name
 
-_T = TypeVar("_T")
-_Number = TypeVar("_Number", int, float)
 _TYPE_NAMES: Final[Mapping[type, tuple[str, str]]] = {
     str: ("a string in quotes", "strings"),
     int: ("a whole number", "whole numbers"),
@@ -59,16 +57,18 @@ class TomlTable:
             self.get(key, types[key])
         return self
 
-    def get(self, key: str, kind: type[_T], default: _T | None = None) -> _T:
+    def get[T](self, key: str, kind: type[T], default: T | None = None) -> T:
         """Return a value of this type. A key without a default is required."""
         value = self.values.get(key, default)
         if value is None:
             self.refuse(f"{key} is missing")
         if not _has_type(value, kind):
             self.refuse(f"{key} must be {_type_name(kind)}", _header_hint(key, kind))
-        return cast("_T", value)
+        return cast("T", value)
 
-    def number(self, key: str, default: _Number | None, minimum: _Number, maximum: _Number) -> _Number:
+    def number[Number: (int, float)](
+        self, key: str, default: Number | None, minimum: Number, maximum: Number
+    ) -> Number:
         """Return a number within inclusive bounds. It must be whole if ``maximum`` is an ``int``."""
         kind = type(maximum)
         if not minimum <= (value := self.get(key, kind, default)) <= maximum:  # This refuses NaN too.

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 from unicodedata import normalize
 
-NoteCallback: TypeAlias = Callable[[str], None]
+NoteCallback = Callable[[str], None]
 """A callback that receives a note on how an ambiguous value was read."""
 
 _MAX_NAME_LENGTH: Final = 1_024

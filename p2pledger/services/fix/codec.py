@@ -174,8 +174,8 @@ def _write(fields: Fields, lengths: Mapping[int, int], parts: list[str]) -> None
     values = fields.values
     if lengths.keys().isdisjoint(values.keys()):
         try:  # Most messages have only common tags and no group.
-            text = "\x01".join(map(add, map(_PREFIXES.__getitem__, values), values.values())) + "\x01"
-        except (KeyError, TypeError):
+            text = "\x01".join(map(add, map(_PREFIXES.__getitem__, values), values.values(), strict=False)) + "\x01"
+        except KeyError, TypeError:
             text = ""
         extra = text.count("\x01") - len(values)
         if not extra or (

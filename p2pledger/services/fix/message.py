@@ -15,7 +15,7 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.services.fix.tags import Tag
@@ -29,7 +29,7 @@ TIME: Final = r"([01][0-9]|2[0-3]):([0-5][0-9]):([0-5][0-9]|60)(?:\.((?:[0-9]{3}
 _TIMESTAMP: Final = re.compile(r"([0-9]{8})-" + TIME)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
-Value: TypeAlias = "str | int | Decimal | bytes | date | Sequence[Fields | Mapping[int, Value]] | None"
+type Value = str | int | Decimal | bytes | date | Sequence[Fields | Mapping[int, Value]] | None
 """A value that can be assigned to a field.
 
 ``bool`` becomes Y or N, ``datetime`` a UTC timestamp, and a list a repeating group. None and "" omit the field.

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from decimal import ROUND_HALF_UP, Decimal
 from itertools import product
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from p2pledger.primitives.decimals import EXACT, QUOTIENT, exactly
 from p2pledger.primitives.text.amounts import amount_of
@@ -30,9 +30,9 @@ from p2pledger.services.trade_amounts import (
     price_rounding,
 )
 
-Number: TypeAlias = tuple[str, str, int]
+Number = tuple[str, str, int]
 """A number in whole units, its currency, and the decimals to which its sender may have rounded it."""
-Doubt: TypeAlias = tuple[str, str]
+Doubt = tuple[str, str]
 """A column, and the cause for which its row cannot enter as a new trade."""
 
 NO_FACE_VALUE: Final[Doubt] = (
@@ -173,7 +173,7 @@ def _choose_gross_or_net(row: StatedAmounts, format: Format, as_net: TradeAmount
 def _agrees(reading: TradeAmounts) -> bool:
     try:
         reading.check()
-    except (Mismatch, UnknownFaceValue):
+    except Mismatch, UnknownFaceValue:
         return False
     return True
 

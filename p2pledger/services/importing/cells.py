@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from functools import lru_cache, partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.client.api.preparing.zones import load_zone
 from p2pledger.primitives.text.csv_writer import unescape_cell
@@ -33,7 +33,7 @@ from p2pledger.services.importing.vocabulary import (
     unit_of,
 )
 
-Cell: TypeAlias = str | tuple[str, ...]
+type Cell = str | tuple[str, ...]
 """A text, or a typed cell of a workbook: ``("date", "2026-03-02")``, ``("flag", "TRUE")``, ``("fault", why)``, or
 ``("number", "1.234", label)``, where ``label`` is the text that the cell's format shows beside the digits."""
 

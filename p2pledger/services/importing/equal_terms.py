@@ -6,7 +6,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.reading.queries import Queries
@@ -23,25 +23,23 @@ from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import Row, Staging
 
-_T = TypeVar("_T")
-
 UNREADABLE: Final = ("not_entitled",)
 UNAVAILABLE: Final = (*UNREADABLE, "unknown_account")  # A dry run does not register its new parties.
 
 
-class ByTerms(Generic[_T]):
+class ByTerms[T]:
     """Lists of trades by their terms."""
 
     def __init__(self) -> None:
-        self.lists: dict[DealTerms, list[_T]] = {}
+        self.lists: dict[DealTerms, list[T]] = {}
         self._amounts: defaultdict[bytes, list[int]] = defaultdict(list)
 
-    def add(self, terms: DealTerms, trade: _T) -> None:
+    def add(self, terms: DealTerms, trade: T) -> None:
         if terms not in self.lists:
             insort(self._amounts[terms.digest], terms.cash)
         self.lists.setdefault(terms, []).append(trade)
 
-    def within(self, terms: DealTerms, tolerance: int) -> Iterator[list[_T]]:
+    def within(self, terms: DealTerms, tolerance: int) -> Iterator[list[T]]:
         """Yield the non-empty lists whose cash differs by at most ``tolerance``, the nearest first."""
         amounts = self._amounts.get(terms.digest, [])
         near = amounts[bisect_left(amounts, terms.cash - tolerance) : bisect_right(amounts, terms.cash + tolerance)]
@@ -49,7 +47,7 @@ class ByTerms(Generic[_T]):
             if trades := self.lists[DealTerms(terms.digest, cash)]:
                 yield trades
 
-    def equal_to(self, market: Market, trade: ImportedTrade) -> Iterator[_T]:
+    def equal_to(self, market: Market, trade: ImportedTrade) -> Iterator[T]:
         for trades in self.within(terms_of(market, trade), tolerance_of(market, trade)):
             yield from trades
 

@@ -88,7 +88,7 @@ class Format:
         for name in (self.encoding or "utf-8", *self.encodings.values()):
             try:
                 "a".encode(name)
-            except (LookupError, ValueError):
+            except LookupError, ValueError:
                 hint = "For example gb18030, cp1252 or shift_jis"
                 raise InvalidInput(f"{name!r} is not a known encoding", hint=hint, code="usage") from None
         if self.zone:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -60,7 +60,7 @@ from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import UNITS
 
 END_CUSTOMER_ROLES: Final = frozenset({Role.INVESTOR, Role.ISSUER})
-Position: TypeAlias = tuple[bytes, bytes]
+Position = tuple[bytes, bytes]
 """An account and an asset."""
 
 _COUNTED_CLASSES: Final = ("E", "C", "R")

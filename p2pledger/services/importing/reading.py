@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
@@ -33,9 +33,9 @@ from p2pledger.services.importing.table import Rows, TableReader, is_number
 from p2pledger.services.importing.vocabulary import CANCELLATIONS, FACE, SCALED, key_of
 from p2pledger.services.importing.workbook import Worksheet
 
-Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
+type Files = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 """One path or several: of CSV files, of workbooks, or of folders with such files."""
-_Lines: TypeAlias = Sequence[tuple[int, Sequence[Cell]]]
+type _Lines = Sequence[tuple[int, Sequence[Cell]]]
 
 _SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xls", ".xlsb", ".ods")
 """The suffixes of the files read from a folder.

@@ -12,16 +12,16 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import trio
 
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, Problem, Sheet
 
-Progress: TypeAlias = Callable[[str, int, int], None]
+type Progress = Callable[[str, int, int], None]
 """A progress callback. It gets the stage, the number of rows done, and the total (0 if not known yet)."""
-Changes: TypeAlias = list[tuple[tuple[bytes, bytes], int]]
+Changes = list[tuple[tuple[bytes, bytes], int]]
 """Accounts and assets, each with the units that it has gained or lost."""
 
 PAGE: Final = 1_024

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from decimal import Decimal
 from functools import partial
 from itertools import product
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.services.importing.arithmetic import plain_text
@@ -51,7 +51,7 @@ from p2pledger.services.importing.vocabulary import (
 )
 from p2pledger.services.importing.workbook import HIDDEN
 
-Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
+type Rows = Iterable[tuple[int, Sequence[Cell], str]]
 """A table's rows, each with its line, and a word such as ``hidden`` if its sender may not have meant to include it."""
 
 _MAX_LISTED_LINES: Final = 10

@@ -15,7 +15,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from functools import lru_cache
 from importlib.util import find_spec
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import normalise_spaces
@@ -37,7 +37,7 @@ STALE_CELL: Final = (
     "it is a formula, and the workbook is saved without calculating. Turn on automatic calculation",
 )
 
-MergedRanges: TypeAlias = dict[int, dict[int, int]]
+type MergedRanges = dict[int, dict[int, int]]
 """The last row of each merged range, by its first row and column. Rows count from 1, and columns from 0."""
 
 
@@ -133,7 +133,7 @@ def make_cell(value: object, style: Style) -> Cell:
 
         try:
             value = from_excel(value, style.epoch, timedelta=style.is_duration)
-        except (OverflowError, ValueError):
+        except OverflowError, ValueError:
             return "fault", "it is formatted as a date, but lies outside the range of dates"
     match value:
         case None:

@@ -9,7 +9,7 @@ import os
 import struct
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import IO, Any, Final, TypeAlias
+from typing import IO, Any, Final
 
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 from p2pledger.services.importing.cells import Cell
@@ -35,7 +35,7 @@ _FIRST_CUSTOM_FORMAT: Final = 164
 _FORMULA, _EOF, _CALC_MODE, _UNCALCED, _SAVE_RECALC, _SHEET, _RECALC_ID = 0x06, 0x0A, 0x0D, 0x5E, 0x5F, 0x85, 0x1C1
 """Record types."""
 
-_Faults: TypeAlias = dict[tuple[int, int], Cell]
+type _Faults = dict[tuple[int, int], Cell]
 """The cells that cannot be trusted, by row and column."""
 
 

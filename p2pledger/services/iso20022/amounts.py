@@ -71,7 +71,7 @@ def _check_convertible(trade: TradeAmounts) -> None:
     """Check a trade, without its price if that needs an unknown face value or exchange rate."""
     try:
         trade.check()
-    except (UnknownFaceValue, ForeignCurrency):
+    except UnknownFaceValue, ForeignCurrency:
         trade._replace(price=None).check()
 
 

@@ -26,7 +26,7 @@ def split(data: bytes) -> list[bytes]:
     """Return the messages of a file. A single one, or a file that cannot be split safely, is returned whole."""
     try:
         messages = _Splitter(decoded(data).lstrip().encode()).run() if len(data) <= MAX_FILE_BYTES else []
-    except (ExpatError, InvalidInput, ValueError, LookupError):
+    except ExpatError, InvalidInput, ValueError, LookupError:
         return [data]  # Processing it names the fault.
     return messages if len(messages) > 1 else [data]
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client
@@ -81,7 +81,7 @@ from p2pledger.services.iso20022.incoming import (
 from p2pledger.services.iso20022.settings import Settings, normalised
 from p2pledger.services.iso20022.turns import Transact, run_in_turns
 
-_Group: TypeAlias = dict[int, Envelope | Rejected]
+type _Group = dict[int, Envelope | Rejected]
 """Messages by number: parsed, or why they cannot be."""
 _MAX_TOGETHER: Final = 64
 """The most messages in one submission, whose order a node keeps."""

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import date, datetime
 from decimal import Decimal
 from math import inf
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 from xml.etree.ElementTree import Element
 
 _INSTANCE: Final = "{http://www.w3.org/2001/XMLSchema-instance}"
@@ -27,7 +27,7 @@ _LEXICAL: Final = {
 }
 _OCCURRENCES: Final = {"": (1, 1), "?": (0, 1), "*": (0, inf)}
 
-Use: TypeAlias = Literal["honoured", "descriptive", "refused"]
+type Use = Literal["honoured", "descriptive", "refused"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -20,7 +20,7 @@ from p2pledger.engine.rpc.arguments import require_valid_operations
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.schemas import Operation
 
-Transact: TypeAlias = Callable[[Sequence[Operation], bytes, Sequence[Keypair]], Awaitable[Outcome]]
+type Transact = Callable[[Sequence[Operation], bytes, Sequence[Keypair]], Awaitable[Outcome]]
 _TIMEOUT_S: Final = 60.0
 
 

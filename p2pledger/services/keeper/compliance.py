@@ -11,7 +11,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import takewhile
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -34,7 +34,6 @@ from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
 
-_T = TypeVar("_T")
 _ALWAYS: Final = (
     *(Table.ACCOUNTS, Table.ASSETS, Table.PARTIES, Table.OWNERS, Table.PERMISSIONS, Table.INSTRUMENTS),
     *(Table.GOVERNANCE, Table.HOLDER_RULES, Table.CLAIMS, Table.TRUSTED, Table.ORDERS),
@@ -51,7 +50,7 @@ class Rows:
         self._tables: dict[int, list[tuple[bytes, bytes]]] = {}
         self._wanted: set[int] = set(_ALWAYS)
 
-    async def run(self, height: int, rule: Callable[[Books], _T]) -> _T:
+    async def run[T](self, height: int, rule: Callable[[Books], T]) -> T:
         """Call ``rule`` in a thread on a ledger state that is no older than ``height``, and return its result."""
         if not self._is_own_node and height != self._height:
             tables = {table: await self._whole(table) for table in sorted(self._wanted)}

@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import astuple, dataclass, field
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -66,7 +66,6 @@ from p2pledger.services.keeper import tickets
 from p2pledger.services.keeper.compliance import Payment, Rows, require_allowed, signer_of
 from p2pledger.services.keeper.register import Register, stored
 
-_T = TypeVar("_T")
 _LOG: Final = logging.getLogger("p2pledger.keeper")
 _MAX_ATTEMPTS: Final = 64
 """The maximum number of an account's signed payment attempts whose outcome is still open."""
@@ -124,7 +123,7 @@ class Keeper:
             await self.register.follow(self.now_ms)
             yield
 
-    async def read(self, rule: Callable[[Books, BlockContext], _T]) -> _T:
+    async def read[T](self, rule: Callable[[Books, BlockContext], T]) -> T:
         """Call ``rule`` on the ledger's current state, and return its result."""
         block = BlockContext(self.register.height + 1, self.now_ms, self._spec, NEWEST_RULES)
         return await self._rows.run(self.register.height, lambda books: rule(books, block))

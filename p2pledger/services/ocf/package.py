@@ -19,15 +19,13 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from hashlib import md5
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.storage.files import make_output_folder, read_bounded, read_stream, write_new_outputs
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
-
-_T = TypeVar("_T")
 
 VERSION: Final = "1.2.0"
 MANIFEST: Final = "Manifest.ocf.json"
@@ -104,7 +102,7 @@ class Item:
     def is_empty_text(self, name: str) -> bool:
         return self.values.get(name) == ""
 
-    def _get(self, name: str, kind: type[_T], what: str, default: _T | None) -> _T:
+    def _get[T](self, name: str, kind: type[T], what: str, default: T | None) -> T:
         self._read.add(name)
         if not self.has(name):
             if default is None:
@@ -159,7 +157,7 @@ class Item:
             raise self.error(f"{name} is {self.text(name)[:40]!r}, which is not a date after 1970-01-01")
         return day
 
-    def choice(self, name: str, choices: Mapping[str, _T], default: str | None = None) -> _T:
+    def choice[T](self, name: str, choices: Mapping[str, T], default: str | None = None) -> T:
         if (text := self.text(name, default)) not in choices:
             raise self.error(f"{name} is {text[:40]!r}, which is not one of {', '.join([*choices][:8])}")
         return choices[text]

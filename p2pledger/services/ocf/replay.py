@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from itertools import takewhile
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from p2pledger.client.api.reading.cap_table import ViewSource, fetch_cap_table, fetch_journal
 from p2pledger.client.api.views.base import Viewed
@@ -26,7 +26,6 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.cap_table import CapTable
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 
-_T = TypeVar("_T")
 _VIEWS: Final = {view.name: view.respond for view in CAP_TABLE.views}
 
 
@@ -73,11 +72,11 @@ class Replay:
         journal.put(replace(journal.row, entries=journal.row.entries + 1, is_live=True))
         return event
 
-    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+    async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]:
         """Answer a view as a client's ``view`` does. The height is 0, because no block has this state."""
         return Viewed(0, b"", self.respond(kind, name, *arguments))
 
-    def respond(self, kind: type[_T], name: str, *arguments: Value) -> _T:
+    def respond[T](self, kind: type[T], name: str, *arguments: Value) -> T:
         """Compute the response of a cap-table view from the replayed state."""
         if self._state is None:
             self._state = _Rows((block, self.books.read(*block)) for block in self.books.written_keys())
@@ -90,7 +89,7 @@ class Replay:
             )
         except NoView as error:
             raise InvalidInput(f"on {day_text(self.day)}, {error.sentence}", code=error.code) from None
-        return cast("_T", found)
+        return cast("T", found)
 
 
 async def replayed(source: ViewSource, company: bytes, day: int) -> Replay:

@@ -20,7 +20,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from decimal import Decimal
 from functools import partial, wraps
 from pathlib import Path
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 import trio
 
@@ -77,17 +77,15 @@ from p2pledger.services.relay.views import hash_of, links_of, next_block_of_any,
 
 _MAX_SKEW_MS: Final = 60_000
 _LINK_LIMITS: Final = ("trust_period_s", "max_open", "max_per_party")
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 
-def _read_only(
-    method: Callable[Concatenate[LinkedLedgers, _P], Coroutine[Any, Any, _T]],
-) -> Callable[Concatenate[LinkedLedgers, _P], Coroutine[Any, Any, _T]]:
+def _read_only[**P, T](
+    method: Callable[Concatenate[LinkedLedgers, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[LinkedLedgers, P], Coroutine[Any, Any, T]]:
     """Mark a method that sends nothing, so that it is repeated after a lost session."""
 
     @wraps(method)
-    async def call(self: LinkedLedgers, /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+    async def call(self: LinkedLedgers, /, *arguments: P.args, **named: P.kwargs) -> T:
         clients = [ledger.client for ledger in self.ledgers.values()]
         return await read_with_retry(clients, partial(method, self, *arguments, **named))
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
-from typing import Annotated, Any, Final, NamedTuple, TypeVar, cast
+from typing import Annotated, Any, Final, NamedTuple, cast
 
 from p2pledger import core
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -68,7 +68,6 @@ _PAYMENT_SIGN_TAG: Final = b"p2pl.nz1"
 _OUTPUT_BYTES: Final = NOTE_BYTES - NOTE_ID_BYTES
 _OWNER: Final = slice(NOTE_ID_BYTES, NOTE_ID_BYTES + 32)
 _AMOUNT: Final = slice(_OWNER.stop, _OWNER.stop + 8)
-_T = TypeVar("_T")
 
 
 class RscoinFailed(P2PLedgerError):
@@ -98,11 +97,11 @@ def encoded(record: Any) -> bytes:
     return encode(values_of(schema_of(type(record)), record))
 
 
-def decoded(kind: type[_T], data: bytes) -> _T:
+def decoded[T](kind: type[T], data: bytes) -> T:
     """Return the record of untrusted bytes. Raises PeerFault unless they match its schema."""
     what = kind.__name__.lower()
     values = decode(data, limit_bytes=len(data), what=what)
-    return cast("_T", reader_of(kind)(Fields(values, what=what, count=len(schema_of(kind)))))
+    return cast("T", reader_of(kind)(Fields(values, what=what, count=len(schema_of(kind)))))
 
 
 def owner_of(note: bytes) -> bytes:

@@ -145,7 +145,7 @@ async def serve(
                 await callers.begin_handshake(caller, held)
                 try:
                     session = await open_session(raw, local, certificate, is_server=True, admit=admit)
-                except (PeerFault, Refused, CannotConnect):
+                except PeerFault, Refused, CannotConnect:
                     return
                 held.close()
                 sessions.add(raw)

@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack
 from dataclasses import field
 from decimal import Decimal
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -44,7 +44,7 @@ _NO_SYMBOL: Final = "NO BOOK"
 _UNKNOWN_SYMBOL: Final = "1"
 """The OrdRejReason for an unknown symbol."""
 _LOG: Final = "The gateway's log gives the reason"
-_FindBook: TypeAlias = Callable[[str], Awaitable[tuple[BookLine, int]]]
+type _FindBook = Callable[[str], Awaitable[tuple[BookLine, int]]]
 
 
 @dataclass(frozen=True, slots=True)

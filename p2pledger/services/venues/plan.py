@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
@@ -51,8 +51,7 @@ from p2pledger.services.venues.terms import book_change, book_of, book_terms, ca
 
 _TABLES: Final = (Table.ASSETS, Table.CALENDARS, Table.VENUES)
 _UNKNOWN: Final = "set; its present state is hidden"
-_AmendmentT = TypeVar("_AmendmentT", SetBook, SetCalendar)
-_Made: TypeAlias = bytes | str | tuple[bytes, bytes]
+type _Made = bytes | str | tuple[bytes, bytes]
 """The key of something that a step creates: a party, a calendar, or a venue's right to a security."""
 
 
@@ -234,7 +233,7 @@ class Plan:
         self._makes[name] = self._add("", Kind.CALENDAR, name, change, self._guarded(wanted, terms), by)
         self._tables[Table.CALENDARS].setdefault(calendar_key(name), replace(NO_CALENDAR, owner=by, name=name).encode())
 
-    def _guarded(self, amendment: _AmendmentT, present: TermVersions) -> _AmendmentT:
+    def _guarded[AmendmentT: (SetBook, SetCalendar)](self, amendment: AmendmentT, present: TermVersions) -> AmendmentT:
         """Raise BadCell for a list that omits present items, unless the run prunes."""
         for loss in () if self._prune else describe_dropped_items(amendment, present, self._names, self._market.now_ms):
             raise BadCell("", f"{loss}. Give all its items, or remove them with --prune")

@@ -89,7 +89,7 @@ def posted_drafts(context: ReadContext, who: _Who = b"", after: _After = b"", li
     lines, cursor = page_of((context.view("posted_draft", x) for x, _ in groupby(found)), lambda x: x.id, after, limit)
     steps = tuple([ApprovalStepLine(number, "pending", "", line.operations) for number, line in enumerate(lines)])
     words = _describer(context, steps)
-    return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(context, words)))), cursor)
+    return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(context, words)), strict=False)), cursor)
 
 
 def find_repeated_deal(decision: DecideApproval, context: ReadContext) -> str:

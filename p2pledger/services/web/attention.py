@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import chain, groupby
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.corporate_actions import ActionStatus
@@ -117,9 +117,9 @@ class Attention:
     is_own_only: bool = False
 
 
-_Own: TypeAlias = set[bytes] | None
+type _Own = set[bytes] | None
 """The reader's accounts; None if the reader may read everything."""
-_Items: TypeAlias = Iterator[AttentionItem]
+type _Items = Iterator[AttentionItem]
 
 
 def _defaults(context: ReadContext, own: _Own) -> _Items:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import trio
 
@@ -25,7 +25,6 @@ from p2pledger.services.ocf.replay import replayed
 from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Offset, Resource, read
 
-_T = TypeVar("_T")
 Cursor = Annotated[bytes, Blob("after", 0, 48)]
 Label = Annotated[str, within(1, 48)]
 _HISTORY_PAGE: Final = 25
@@ -59,7 +58,7 @@ class _Viewer:
 
     context: ReadContext
 
-    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+    async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]:
         if self.context.is_late:
             raise TooLong("the request exceeds its time limit", hint="Use the commands under 'p2pledger captable'")
         try:
@@ -68,16 +67,16 @@ class _Viewer:
             raise RequestFailed(error.what, code=error.code) from None
 
 
-def _asked(context: ReadContext, query: Callable[[ViewSource], Awaitable[_T]]) -> _T:
+def _asked[T](context: ReadContext, query: Callable[[ViewSource], Awaitable[T]]) -> T:
     """Run a function of the library in this worker thread."""
     return trio.run(query, _Viewer(context))
 
 
-def _on_day(context: ReadContext, company: bytes, day: int, kind: type[_T], name: str, *arguments: Value) -> _T:
+def _on_day[T](context: ReadContext, company: bytes, day: int, kind: type[T], name: str, *arguments: Value) -> T:
     """Return a view of a company as it is, or from its journal as it was at the end of an earlier day."""
     if 0 < day < context.time_ms // DAY_MS:
         return _asked(context, lambda source: replayed(source, company, day)).respond(kind, name, company, *arguments)
-    found: _T = context.view(name, company, *arguments)
+    found: T = context.view(name, company, *arguments)
     return found
 
 

@@ -52,7 +52,7 @@ def address_in(directory: Path) -> str:
     """Return the explorer address of the cluster that runs in this directory; empty if it has none."""
     try:
         return (directory / _ADDRESS_FILE).read_text(encoding="ascii").strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

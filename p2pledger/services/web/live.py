@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import trio
 from starlette.requests import Request
@@ -62,8 +62,7 @@ class _Subscription:
     guest: bytes = b""
 
 
-_PositionT = TypeVar("_PositionT")
-_Write: TypeAlias = Callable[[str], Awaitable[None]]
+type _Write = Callable[[str], Awaitable[None]]
 
 
 class _Stream(Response):
@@ -257,11 +256,11 @@ class Live:
                     if not own:
                         del self._streams[client]
 
-    async def _follow(
+    async def _follow[PositionT](
         self,
-        read_page: Callable[[_PositionT], Awaitable[tuple[str, _PositionT]]],
+        read_page: Callable[[PositionT], Awaitable[tuple[str, PositionT]]],
         part: str,
-        position: _PositionT,
+        position: PositionT,
         write: _Write,
     ) -> None:
         await write(f"retry: 1000\n\n{part}")

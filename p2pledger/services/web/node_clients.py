@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import trio
 
@@ -23,7 +23,7 @@ from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.web.read_context import ANSWER_S
 
-MayRead: TypeAlias = Callable[[bytes], Awaitable[bool]]
+type MayRead = Callable[[bytes], Awaitable[bool]]
 """Returns whether the reader for whom the node acts may read an account."""
 
 

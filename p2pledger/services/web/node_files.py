@@ -69,7 +69,7 @@ class Shelf:
             if past.index.height < 0:
                 raise StorageFailed("the index is being built", hint="Ask again in a second", code="no_index")
             yield past
-        except (StorageFailed, DamagedStore):
+        except StorageFailed, DamagedStore:
             file = 0
             raise
         finally:

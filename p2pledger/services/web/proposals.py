@@ -54,7 +54,7 @@ def proposal(context: ReadContext, number: Annotated[int, within(1, 2**32)]) -> 
         return OperationLine(str(fields.pop("do")), fields)
 
     changes = [(), *(tuple(map(change, option.changes)) for option in found.options)]
-    options = tuple(map(ProposalOption, option_names(found.options), changes))
+    options = tuple(map(ProposalOption, option_names(found.options), changes, strict=False))
     return ProposalDetail(found.proposal, options, found.rules, found.voters, found.preferences, found.winner)
 
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from difflib import get_close_matches
 from math import inf
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.config import ServerConfig
@@ -36,7 +36,6 @@ from p2pledger.primitives.notation.parser import parse_field
 from p2pledger.primitives.responses.pages import merge_pages
 from p2pledger.primitives.schema.fields import AssetName, Field
 
-_T = TypeVar("_T")
 ANSWER_S: Final = 10.0
 """The time limit of a request."""
 MAX_OWNERS: Final = 100_000
@@ -256,7 +255,7 @@ class ReadContext:
                 last = self.past.last_height(explained(refusal, self.read.books, ()), self.height, watched)
             return last, respond(self.reading(last))
 
-    def whole(self, kind: type[_T], name: str, *arguments: Value) -> _T:
+    def whole[T](self, kind: type[T], name: str, *arguments: Value) -> T:
         """Read all pages of a view, and join them into one response of type ``kind``."""
         pages = [self.view(name, *arguments, b"")]
         while pages[-1].next:

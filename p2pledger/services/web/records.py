@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, fields, is_dataclass
 from decimal import Decimal
 from enum import Enum
-from typing import Annotated, Any, Final, Protocol, TypeAlias, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, Protocol, Union, get_args, get_origin, get_type_hints
 
 from p2pledger.primitives.frozen_records import cache_per_class
 from p2pledger.primitives.notation.quoting import party_label
@@ -26,7 +26,7 @@ from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import to_json_value
 
-Schema: TypeAlias = dict[str, Any]
+type Schema = dict[str, Any]
 _COUNTS: Final = frozenset({"holders", "height", "count", "open_count", "greatest_age", "closed_out", "unpriced"})
 """Integer fields that are not amounts, in records that have amounts."""
 _AMOUNTS: Final = frozenset({"amount", "quantity"})
@@ -67,7 +67,7 @@ class _NoNames:
 
 NO_NAMES: Final[NameSource] = _NoNames()
 """A ``NameSource`` that knows no names, for records that are written without a state."""
-_Write: TypeAlias = Callable[[Any, NameSource, int], Any]
+type _Write = Callable[[Any, NameSource, int], Any]
 """A function that converts a value to JSON, given the source of names and the decimals that apply to amounts."""
 
 

@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, make_dataclass, replace
 from inspect import Parameter, getdoc, signature
-from typing import Annotated, Any, Final, TypeAlias, TypeVar, get_type_hints
+from typing import Annotated, Any, Final, get_type_hints
 from urllib.parse import unquote
 
 from starlette.requests import Request
@@ -32,15 +32,14 @@ from p2pledger.services.web.read_context import ReadContext
 
 BYTES: Final = "application/octet-stream"
 JSON: Final = "application/json"
-Limit: TypeAlias = Annotated[int, within(1, 1_000)]
+Limit = Annotated[int, within(1, 1_000)]
 """The maximum number of lines in a page."""
-After: TypeAlias = Annotated[Account, OPTIONAL]
+After = Annotated[Account, OPTIONAL]
 """The cursor from ``next`` of the previous page."""
-Offset: TypeAlias = Annotated[int, within(0, 2**32)]
+Offset = Annotated[int, within(0, 2**32)]
 """A page cursor that is an offset into a list, for lists that are computed as a whole."""
 _LINES: Final = 100
 _LITERAL: Final = (Switch, Number, Text, Digest, PublicKey, Signature)
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +146,7 @@ def parameters_of(request: Request) -> dict[str, str]:
     return given
 
 
-def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ...], int]:
+def page_of[T](lines: tuple[T, ...], after: int, limit: int) -> tuple[tuple[T, ...], int]:
     """Return a page of a list, and the ``Offset`` of the next page; 0 if there is none."""
     return lines[after : after + limit], after + limit if after + limit < len(lines) else 0
 

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.node_session import Desk, FinalBlock
 from p2pledger.services.web.read_context import ReadContext
 
-_T = TypeVar("_T")
-Looking: TypeAlias = Callable[[Callable[[ReadContext], Any]], Awaitable[Any]]
+type Looking = Callable[[Callable[[ReadContext], Any]], Awaitable[Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +52,12 @@ class Errand:
         self.required_height = 0
         """The block that the response must include. ``context`` ensures that by itself."""
 
-    async def read_state(self, do: Callable[[ReadContext], _T]) -> _T:
+    async def read_state[T](self, do: Callable[[ReadContext], T]) -> T:
         """Call a function with a read context of the newest state, in a thread."""
-        found: _T = await self._looking(do)
+        found: T = await self._looking(do)
         return found
 
-    async def answer(self, do: Callable[[ReadContext], _T]) -> _T:
+    async def answer[T](self, do: Callable[[ReadContext], T]) -> T:
         """Like ``context``, for the function that returns the response. It is written with the same context."""
         found, self.written = await self.read_state(
             lambda context: (answer := do(context), self._write(answer, context))

@@ -211,7 +211,7 @@ def _listed(body: bytes) -> list[bytes]:
     for number, text in enumerate(texts):
         try:
             transactions.append(b64decode(text, validate=True))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             where = f"transactions[{number}]"
             raise InvalidInput("an item is not base64", where=where, hint=_MANY_HINT, code="malformed") from None
     return transactions

@@ -28,7 +28,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, closing, suppress
 from contextvars import Context, copy_context
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import anyio
 import trio
@@ -39,7 +39,6 @@ from p2pledger.primitives.errors import InvalidInput
 if TYPE_CHECKING:
     import asyncio
 
-_T = TypeVar("_T")
 _SIGNAL_POLL_S: Final = 0.1
 """A signal that reaches another thread, or comes just before the wait, does not wake a blocked caller."""
 _HAS_GEVENT_QUEUE: Final = queue.SimpleQueue.__module__.startswith("gevent")
@@ -50,15 +49,15 @@ _inherited: dict[BlockingPortal, Bridge] = {}
 """The bridges that were running in a parent process when it forked."""
 
 
-class _Call(Generic[_T]):
+class _Call[T]:
     """A call and its result. ``notify`` runs when it has ended: in ``loop`` if given, otherwise in the Trio thread."""
 
     __slots__ = ("context", "error", "function", "is_done", "loop", "notify", "scope", "value")
-    value: _T
+    value: T
 
     def __init__(
         self,
-        function: Callable[[], Awaitable[_T]],
+        function: Callable[[], Awaitable[T]],
         notify: Callable[[], object],
         loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
@@ -67,7 +66,7 @@ class _Call(Generic[_T]):
         self.error: BaseException | None = None
         self.is_done = False
 
-    def result(self) -> _T:
+    def result(self) -> T:
         if self.error is None:
             return self.value
         try:
@@ -88,7 +87,7 @@ class Bridge:
         self._ended: dict[asyncio.AbstractEventLoop, list[_Call[Any]]] = {}
         self._is_closed = False
 
-    def call(self, function: Callable[[], Awaitable[_T]]) -> _T:
+    def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Run a call, and block until it has ended."""
         require_blocking_allowed()
         ended = threading.Lock()
@@ -106,7 +105,7 @@ class Bridge:
             raise
         return call.result()
 
-    async def call_from(self, loop: asyncio.AbstractEventLoop, function: Callable[[], Awaitable[_T]]) -> _T:
+    async def call_from[T](self, loop: asyncio.AbstractEventLoop, function: Callable[[], Awaitable[T]]) -> T:
         """Run a call for a task of this asyncio loop."""
 
         def notify() -> None:
@@ -129,7 +128,7 @@ class Bridge:
             raise
         return call.result()
 
-    def start(self, function: Callable[[], Awaitable[_T]]) -> Future[_T]:
+    def start[T](self, function: Callable[[], Awaitable[T]]) -> Future[T]:
         """Start a call. Cancelling the future cancels it."""
 
         def notify() -> None:
@@ -141,7 +140,7 @@ class Bridge:
                 future.set_exception(call.error)
 
         require_blocking_allowed()
-        future, call = Future[_T](), _Call(function, notify)
+        future, call = Future[T](), _Call(function, notify)
         future.add_done_callback(lambda _: self._cancel(call))
         self._queued[call] = True
         self._wake()
@@ -224,7 +223,7 @@ class Bridge:
 
 
 @types.coroutine
-def _begin_in(context: Context, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+def _begin_in(context: Context, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any]:
     """Await a coroutine, with its first step in ``context``. A task's new context applies only from its next step."""
     with closing(coroutine), suppress(StopIteration):
         request = context.run(coroutine.send, None)

@@ -15,7 +15,7 @@ from math import inf
 from multiprocessing.util import Finalize
 from time import monotonic
 from types import TracebackType
-from typing import Any, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Self
 
 import trio
 
@@ -25,9 +25,6 @@ from p2pledger.engine.gossip.node import Node, check_timeout, listen
 from p2pledger.engine.gossip.subscription import InboxReader, PeerEvents, Subscription
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.wrappers.bridge import bridge_of, forked_error, is_inherited, start_portal
-
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
 
 
 def _refuse_under_trio() -> None:
@@ -73,12 +70,12 @@ class _NodeThread:
                 if error is not None and not isinstance(error, Exception | SystemExit):
                     self.run(self._node._driver.transport.abort)
 
-    def call(self, function: Callable[[], Awaitable[_T]]) -> _T:
+    def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         _refuse_under_trio()
         with self._naming_the_node():
             return bridge_of(self._portal).call(function)
 
-    async def call_async(self, function: Callable[[], Awaitable[_T]]) -> _T:
+    async def call_async[T](self, function: Callable[[], Awaitable[T]]) -> T:
         try:
             loop = asyncio.get_running_loop()
         except RuntimeError:
@@ -86,10 +83,10 @@ class _NodeThread:
         with self._naming_the_node():
             return await bridge_of(self._portal).call_from(loop, function)
 
-    def run(self, function: Callable[[], _T]) -> _T:
+    def run[T](self, function: Callable[[], T]) -> T:
         """Call a plain function in the node's thread."""
 
-        async def run() -> _T:
+        async def run() -> T:
             return function()
 
         driver = self.node._driver
@@ -123,10 +120,10 @@ async def _within(timeout_s: float, function: Callable[[], Awaitable[None]]) -> 
     return False
 
 
-class BlockingSubscription(Generic[_T]):
+class BlockingSubscription[T]:
     """A ``Subscription`` for blocking code. Read it with ``for`` or ``receive``. Each item goes to one thread."""
 
-    def __init__(self, thread: _NodeThread, open_reader: Callable[[], InboxReader[_T]]) -> None:
+    def __init__(self, thread: _NodeThread, open_reader: Callable[[], InboxReader[T]]) -> None:
         self._thread = thread
         self._reader = thread.run(open_reader)
         self._inbox = self._reader._inbox
@@ -136,7 +133,7 @@ class BlockingSubscription(Generic[_T]):
         """How many items were dropped because the queue was full."""
         return self._inbox.missed
 
-    def receive(self, *, timeout_s: float = inf) -> _T:
+    def receive(self, *, timeout_s: float = inf) -> T:
         """Wait for the next item. Raises TimeoutError, or InvalidInput ``closed`` if none can come."""
         check_timeout(timeout_s)
         if (item := self._next(timeout_s)) is None:
@@ -151,7 +148,7 @@ class BlockingSubscription(Generic[_T]):
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> _T:
+    def __next__(self) -> T:
         if (item := self._next(inf)) is None:
             raise StopIteration
         return item
@@ -162,7 +159,7 @@ class BlockingSubscription(Generic[_T]):
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def _next(self, timeout_s: float) -> _T | None:
+    def _next(self, timeout_s: float) -> T | None:
         self._thread.check_process()
         deadline_s = monotonic() + timeout_s
         while (item := self._inbox.take()) is None and not self._inbox.has_ended():
@@ -296,8 +293,8 @@ class AsyncioNode(_ThreadedNode):
         await asyncio.to_thread(self._thread.close)
 
 
-def _with_parameters_of(model: Callable[_P, object]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
-    def decorate(function: Callable[..., _T]) -> Callable[_P, _T]:
+def _with_parameters_of[**P, T](model: Callable[P, object]) -> Callable[[Callable[..., T]], Callable[P, T]]:
+    def decorate(function: Callable[..., T]) -> Callable[P, T]:
         returned = signature(function).return_annotation
         vars(function)["__signature__"] = signature(model).replace(return_annotation=returned)
         return function

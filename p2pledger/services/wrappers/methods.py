@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import cache, update_wrapper
 from inspect import iscoroutine
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Concatenate, Protocol, cast
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.sending.tracking import track_transactions
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
-Method: TypeAlias = Callable[Concatenate[Any, _P], _T]
+type Method[**P, T] = Callable[Concatenate[Any, P], T]
 
 
 class _BlockingClient(Protocol):
@@ -69,25 +67,25 @@ def _make_awaited(method: Any) -> Callable[..., Any]:
 
 
 # The ``_plain`` variants take methods that are not asynchronous. Overloads would be ambiguous, and lose the types.
-def blocking(method: Method[_P, Awaitable[_T]]) -> Method[_P, _T]:
+def blocking[**P, T](method: Method[P, Awaitable[T]]) -> Method[P, T]:
     return _make_blocking(method)
 
 
-def blocking_plain(method: Method[_P, _T]) -> Method[_P, _T]:
+def blocking_plain[**P, T](method: Method[P, T]) -> Method[P, T]:
     return _make_blocking(method)
 
 
-def awaited(method: Method[_P, Awaitable[_T]]) -> Method[_P, Coroutine[Any, Any, _T]]:
+def awaited[**P, T](method: Method[P, Awaitable[T]]) -> Method[P, Coroutine[Any, Any, T]]:
     return _make_awaited(method)
 
 
-def awaited_plain(method: Method[_P, _T]) -> Method[_P, Coroutine[Any, Any, _T]]:
+def awaited_plain[**P, T](method: Method[P, T]) -> Method[P, Coroutine[Any, Any, T]]:
     return _make_awaited(method)
 
 
-def blocking_with_client(
-    method: Callable[Concatenate[Any, Client, _P], Awaitable[_T]],
-) -> Callable[Concatenate[Any, _BlockingClient, _P], _T]:
+def blocking_with_client[**P, T](
+    method: Callable[Concatenate[Any, Client, P], Awaitable[T]],
+) -> Callable[Concatenate[Any, _BlockingClient, P], T]:
     """Return a blocking version of a Trio method whose first argument is a client. It runs in that client's thread."""
 
     def wait(self: Any, /, client: Any, *arguments: Any, **named: Any) -> Any:
@@ -96,9 +94,9 @@ def blocking_with_client(
     return cast("Callable[..., Any]", update_wrapper(wait, method))
 
 
-def awaited_with_client(
-    method: Callable[Concatenate[Any, Client, _P], Awaitable[_T]],
-) -> Callable[Concatenate[Any, _AwaitedClient, _P], Coroutine[Any, Any, _T]]:
+def awaited_with_client[**P, T](
+    method: Callable[Concatenate[Any, Client, P], Awaitable[T]],
+) -> Callable[Concatenate[Any, _AwaitedClient, P], Coroutine[Any, Any, T]]:
     """Return an asyncio version of a Trio method whose first argument is a client. It runs in that client's thread."""
 
     async def wait(self: Any, /, client: Any, *arguments: Any, **named: Any) -> Any:
@@ -107,7 +105,7 @@ def awaited_with_client(
     return cast("Callable[..., Any]", update_wrapper(wait, method))
 
 
-def like(init: Method[_P, None]) -> Callable[[Callable[..., None]], Method[_P, None]]:
+def like[**P](init: Method[P, None]) -> Callable[[Callable[..., None]], Method[P, None]]:
     """Return a decorator that gives a constructor the signature of ``init``."""
     return lambda own: update_wrapper(own, init)
 
@@ -117,9 +115,9 @@ def forward(name: str) -> property:
     return property(lambda self: getattr(self.inner, name), lambda self, value: setattr(self.inner, name, value))
 
 
-def on_use(make: Callable[[], _T]) -> _T:
+def on_use[T](make: Callable[[], T]) -> T:
     """Return a method that is made when it is used, because its class imports a node or the market's rules."""
-    return cast("_T", _MethodOnUse(make))
+    return cast("T", _MethodOnUse(make))
 
 
 class _MethodOnUse:

@@ -1,7 +1,5 @@
 """One Simplex engine that a test drives event by event."""
 
-from typing import TypeVar
-
 from p2pledger.engine.consensus.engine import (
     BlockRef,
     Broadcast,
@@ -41,7 +39,6 @@ VALIDATORS = validators_of(KEYPAIRS)
 GENESIS = genesis_of(VALIDATORS)
 ROOT = BlockRef.of(GENESIS.header)
 NOTARISE, NULLIFY, FINALISE = VoteKind.NOTARISE, VoteKind.NULLIFY, VoteKind.FINALISE
-E = TypeVar("E", bound=Effect)
 FIRST = make_block(VALIDATORS, 1, ROOT)
 
 
@@ -88,7 +85,7 @@ class SimplexHarness:
     def inject(self, event: Input) -> tuple[Effect, ...]:
         return self._take(self.engine.step(event, self.now_ms))
 
-    def all(self, kind: type[E]) -> list[E]:
+    def all[E: Effect](self, kind: type[E]) -> list[E]:
         return [effect for effect in self.effects if isinstance(effect, kind)]
 
     def broadcasts(self) -> list[Proposal | Vote | Certificate]:

@@ -214,7 +214,7 @@ def test_mutated_hellos_are_refused_and_never_crash(data: st.DataObject) -> None
     del payload[data.draw(st.integers(1, len(payload))) :]
     try:
         at_bob().receive(bytes(payload))
-    except (PeerFault, Refused):
+    except PeerFault, Refused:
         return
     hello, original = decode_handshake(bytes(payload)), decode_handshake(hello_of(ALICE))
     assert isinstance(hello, Hello)

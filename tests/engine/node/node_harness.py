@@ -1,7 +1,6 @@
 """One node that a test drives event by event."""
 
 from collections.abc import Iterable
-from typing import TypeVar
 
 from p2pledger.engine.node.effects import Compute, Persist
 from p2pledger.engine.node.node import Node, NodeEffect
@@ -15,7 +14,6 @@ CLIENT = 5
 ALONE, FOUR = genesis_of(1), genesis_of(4)
 SEATS = [next(pair for pair in NODE_KEYS if pair.public_key == member.key) for member in FOUR.validator_set.members]
 """The keys of the four in the order in which they lead: the first view is that of number 1."""
-Asked = TypeVar("Asked", bound=NodeEffect)
 
 
 class NodeHarness:
@@ -58,7 +56,7 @@ class NodeHarness:
         self.do(self.node.submit(CLIENT, 7, (body.sign([CLIENT_KEY]),), self.now_ms))
         return body.id
 
-    def of(self, kind: type[Asked]) -> list[Asked]:
+    def of[Asked: NodeEffect](self, kind: type[Asked]) -> list[Asked]:
         """What it asked for of one kind, in order."""
         return [effect for effect in self.asked if isinstance(effect, kind)]
 

@@ -190,7 +190,7 @@ def test_a_changed_byte_anywhere_in_a_file_never_passes_as_data(tmp_path: Path, 
             for record in groups[7]:
                 if hasattr(record, "digest"):
                     assert store.batch(record.digest) == record.data
-    except (DamagedStore, UnknownFormat):
+    except DamagedStore, UnknownFormat:
         # In the other direction: what is refused at start is also found by verify, or refused there too.
         try:
             assert list(verify_directory(tmp_path, name="verify")) != []

@@ -490,6 +490,6 @@ def test_whatever_a_client_asks_gets_an_answer_or_a_code(world: World, pool: byt
         try:
             view(world.version, block, key("alice").public_key, name, arguments)
             answered += 1
-        except (NoView, PeerFault):
+        except NoView, PeerFault:
             pass
     assert answered > 100

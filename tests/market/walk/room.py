@@ -17,7 +17,7 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -168,8 +168,6 @@ from tests.market.walk.stage import (
 )
 from tests.market.walk.tally import operation_name
 
-T = TypeVar("T")
-
 PEOPLE: Final = ("alice", "bob", "carol", "dave")
 KEEPERS: Final = {b"CSDC": "csdc", b"CCDC": "ccdc", b"PBOC": "pboc", b"ICBC": "icbc", b"CMBC": "cmbc"}
 ISSUERS: Final = {BASE_CASH: "pboc", CASH: "icbc", OTHER_CASH: "cmbc", COINS: "broker"}
@@ -270,13 +268,13 @@ class Room:
 
     # Chance
 
-    def pick(self, options: Sequence[T]) -> T:
+    def pick[T](self, options: Sequence[T]) -> T:
         return options[self.dice.below(len(options))]
 
     def one_in(self, number: int) -> bool:
         return self.dice.below(number) == 0
 
-    def two(self, options: Sequence[T]) -> tuple[T, T]:
+    def two[T](self, options: Sequence[T]) -> tuple[T, T]:
         one = self.dice.below(len(options))
         other = self.dice.below(len(options) - 1)
         return options[one], options[other + (other >= one)]

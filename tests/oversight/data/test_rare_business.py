@@ -246,7 +246,9 @@ def test_own_and_added_charges_are_exported_to_those_who_may_see_them(days):
     def stating(half, charge):
         return replace(half, reference="T", own_reference="T", leg_count=3, legs=(*half.legs, charge))
 
-    sale, purchase = map(stating, pair("T", 1_000, ALICE), (leg("alice", "sse", CASH, 3), leg("bob", "court", CASH, 5)))
+    sale, purchase = map(
+        stating, pair("T", 1_000, ALICE), (leg("alice", "sse", CASH, 3), leg("bob", "court", CASH, 5)), strict=False
+    )
     days.block(at(TODAY, 9), ([sale], "alice"))
     days.block(at(TODAY, 9, 1), ([purchase], "bob"))
     finish(days)

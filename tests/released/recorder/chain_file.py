@@ -55,7 +55,7 @@ class Recording(NamedTuple):
         path.write_bytes(lzma.compress(msgpack.packb(self), preset=9 | lzma.PRESET_EXTREME))
 
     @classmethod
-    def load(cls, path: Path) -> "Recording":
+    def load(cls, path: Path) -> Recording:
         read = cls(*msgpack.unpackb(lzma.decompress(path.read_bytes()), use_list=False, strict_map_key=False))
         chains = (Chain(name, genesis, tuple(starmap(Block, blocks))) for name, genesis, blocks in read.chains)
         return read._replace(chains=tuple(chains))

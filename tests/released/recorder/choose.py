@@ -79,7 +79,7 @@ class Node:
     name: str
     genesis: Genesis
     state: core.Version
-    parent: "Node | None" = None
+    parent: Node | None = None
     block: Block | None = None
     cost: int = 0
     features: int = 0

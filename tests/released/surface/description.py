@@ -54,7 +54,7 @@ def describe(names: Iterable[str], scripts: Iterable[str], members: Iterable[str
 def _describe_name(name: str) -> dict[str, Any] | None:
     try:
         thing = resolve_name(name)
-    except (AttributeError, ImportError, ValueError):
+    except AttributeError, ImportError, ValueError:
         return {"signatures": []} if _is_instance_attribute(name) else None
     found: dict[str, Any] = {"signatures": _signatures(name, thing), "is_async": iscoroutinefunction(thing)}
     if isclass(thing):
@@ -74,7 +74,7 @@ def _is_instance_attribute(name: str) -> bool:
     owner, _, attribute = name.rpartition(".")
     try:
         kind = resolve_name(owner)
-    except (AttributeError, ImportError, ValueError):
+    except AttributeError, ImportError, ValueError:
         return False
     return isclass(kind) and any(attribute in _instance_attributes(base) for base in kind.__mro__)
 
@@ -84,7 +84,7 @@ def _instance_attributes(kind: type) -> set[str]:
     """Return the attributes that a class annotates, or that its constructor assigns."""
     try:
         constructor = getsource(vars(kind)["__init__"])
-    except (KeyError, OSError, TypeError):  # It has none, or a generated one.
+    except KeyError, OSError, TypeError:  # It has none, or a generated one.
         constructor = ""
     targets = re.findall(r"^\s*(self\.[^=\n(]*)=", constructor, re.MULTILINE)
     return {*get_annotations(kind), *re.findall(r"self\.(\w+)(?![\w.\[])", " ".join(targets))}
@@ -104,7 +104,7 @@ def _signatures(name: str, thing: Any) -> list[list[list[Any]]]:
             [[x.name, x.kind.name, x.default is not Parameter.empty, _plain(x.default)] for x in parameters]
             for parameters in (signature(each).parameters.values() for each in variants)
         ]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return []
 
 

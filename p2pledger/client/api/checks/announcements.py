@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from p2pledger.client.api.checks.open_actions import Action, decode_terms, fetch_open_actions
 from p2pledger.client.api.checks.registers import (
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.schema.schemas import Operation
 
-_Announcement: TypeAlias = Action | OpenOffering | OpenCampaign | CallVote
+_Announcement = Action | OpenOffering | OpenCampaign | CallVote
 _WITHOUT_EFFECT: Final = ("withdrawn", "void", "failed", "cancelled")
 _MAX_MOVED_DAYS: Final = 20
 """Equal payments whose record dates are further apart are regular ones, such as monthly coupons."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import decode_operation
@@ -17,7 +17,7 @@ from p2pledger.primitives.responses.queries import ViewAnswer
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
 
-Action: TypeAlias = AnnounceAction | AnnounceReorganisation
+Action = AnnounceAction | AnnounceReorganisation
 
 
 async def fetch_open_actions(client: Client, assets: Iterable[bytes], action: bytes = b"") -> dict[bytes, OpenActions]:

@@ -142,6 +142,6 @@ def _price_in(operation: Operation) -> tuple[bytes, Decimal] | None:
         return None
     try:
         asset, value = asset_id(name), Decimal(operation.value)
-    except (InvalidInput, InvalidOperation):  # It names no asset, or the ledger refuses its value.
+    except InvalidInput, InvalidOperation:  # It names no asset, or the ledger refuses its value.
         return None
     return (asset, value) if value.is_finite() else None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -15,7 +15,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 
-_T = TypeVar("_T")
 _TIMEOUT_S: Final = 30.0
 _NO_INDEX_HINT: Final = "An application's earlier states and old events need one ('p2pledger docs history')"
 
@@ -40,13 +39,13 @@ class PastStates:
             raise InvalidInput(what, hint="Give the height of an earlier result", code="unknown_height")
         return moment.height
 
-    async def view(self, height: int, kind: type[_T], name: str, *arguments: Value) -> _T:
+    async def view[T](self, height: int, kind: type[T], name: str, *arguments: Value) -> T:
         """Return the response of a view for the state after a block that the index has."""
         query = "at", height, "view", (name, arguments)
         answer = await self._ask(lambda index: index._query_and_decode(ViewAnswer, *query))
         return unpack(kind, answer.statement)
 
-    async def _ask(self, request: Callable[[IndexClient], Awaitable[_T]]) -> _T:
+    async def _ask[T](self, request: Callable[[IndexClient], Awaitable[T]]) -> T:
         async with self._opening:
             try:
                 index = self._index = self._index or await connect_index(self._client, max_wait_s=self.max_wait_s)

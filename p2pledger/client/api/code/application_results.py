@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.primitives.applications.annotations import record_type_of
-from p2pledger.primitives.applications.calls import Call, ValueT
+from p2pledger.primitives.applications.calls import Call
 from p2pledger.primitives.applications.parameters import check_arguments, parse_payments
 from p2pledger.primitives.applications.scalars import scalar_from_text
 from p2pledger.primitives.applications.value_types import TypeMismatch
@@ -19,8 +19,6 @@ from p2pledger.primitives.market.applications import MAX_VALUE_BYTES
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.application_reads import MAX_EVENT_NAMES
 from p2pledger.primitives.responses.applications import EventLine, EventPage, MethodLine, QueryValue, WaitingCallPage
-
-_RecordT = TypeVar("_RecordT")
 
 
 class Rejected(Refused):
@@ -38,7 +36,7 @@ class Rejected(Refused):
 
 
 @dataclass(frozen=True, slots=True)
-class CallResult(Generic[ValueT]):
+class CallResult[ValueT = Any]:
     """A successful call: the ``value`` that its method returned, and the ``outcome`` of its transaction."""
 
     value: ValueT
@@ -46,7 +44,7 @@ class CallResult(Generic[ValueT]):
 
 
 @dataclass(frozen=True, slots=True)
-class QueryResult(Generic[ValueT]):
+class QueryResult[ValueT = Any]:
     """The ``value`` of a query after the block of ``height``. ``time_ms`` is that block's time, which the query saw."""
 
     value: ValueT
@@ -68,14 +66,14 @@ class ApplicationEvent:
     time_ms: int
     transaction: bytes
 
-    def decode(self, kind: type[_RecordT]) -> _RecordT:
+    def decode[RecordT](self, kind: type[RecordT]) -> RecordT:
         """Return the record that the application has emitted. Raises InvalidInput ``bad_event`` for another class."""
         what = f"event {self.number}, {self.name!r}, is no {kind.__name__}"
         if self.name != kind.__name__:
             raise InvalidInput(what, code="bad_event")
         wanted = record_type_of(cast("type", kind))
         try:
-            record: _RecordT = wanted.from_plain(self.fields)
+            record: RecordT = wanted.from_plain(self.fields)
         except ValueError as error:
             why = str(error.within(self.name, wanted) if isinstance(error, TypeMismatch) else error)
             raise InvalidInput(what, why=why, code="bad_event") from None

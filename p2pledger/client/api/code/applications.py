@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import trio
 
@@ -38,7 +38,7 @@ from p2pledger.client.api.code.composed_calls import (
     with_only_value,
     with_signers,
 )
-from p2pledger.client.api.code.typed_calls import ApplicationT, complete_call, create_proxy
+from p2pledger.client.api.code.typed_calls import complete_call, create_proxy
 from p2pledger.client.api.drafting.drafts import Draft
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.outcomes import Outcome
@@ -46,7 +46,8 @@ from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
-from p2pledger.primitives.applications.calls import Call, ValueT
+from p2pledger.primitives.applications.calls import Call
+from p2pledger.primitives.applications.interface import Application
 from p2pledger.primitives.chain.idempotency import NO_KEY
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -58,7 +59,7 @@ from p2pledger.primitives.responses.application_reads import query_view
 from p2pledger.primitives.responses.applications import ApplicationInfo, MethodLine, QueryValue
 from p2pledger.primitives.schema.schemas import Operation
 
-_SignedCalls: TypeAlias = Sequence[tuple[Call[Any], str | Keypair]]
+type _SignedCalls = Sequence[tuple[Call[Any], str | Keypair]]
 _POLL_S: Final = 0.05
 _MIGRATION_TIMEOUT_S: Final = 60.0
 
@@ -97,7 +98,7 @@ class ApplicationCalls(LedgerBase):
         self._known_methods = times_restored, info.methods
         return info
 
-    def app(
+    def app[ApplicationT: Application](
         self,
         kind: type[ApplicationT],
         /,
@@ -120,7 +121,7 @@ class ApplicationCalls(LedgerBase):
         return proxy
 
     @checks_arguments
-    async def call(
+    async def call[ValueT = Any](
         self,
         method: str | Call[ValueT],
         /,
@@ -188,7 +189,7 @@ class ApplicationCalls(LedgerBase):
         return await self._read_with_retry(partial(fetch_call_values, self.client, outcome, None, is_keyed=False))
 
     @checks_arguments
-    async def simulate_call(
+    async def simulate_call[ValueT = Any](
         self,
         method: str | Call[ValueT],
         /,
@@ -219,7 +220,7 @@ class ApplicationCalls(LedgerBase):
                 return simulation_of(answer, [call for call, _ in pairs])
 
     @checks_arguments
-    async def query(
+    async def query[ValueT = Any](
         self,
         method: str | Call[ValueT],
         /,

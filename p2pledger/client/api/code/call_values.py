@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -18,9 +18,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.application_reads import result_claim
 
-FindKeys: TypeAlias = Callable[[], Awaitable[Sequence[Keypair]]]
+type FindKeys = Callable[[], Awaitable[Sequence[Keypair]]]
 """Returns keys of a caller. They are needed only if the session is that of another party, in a closed network."""
-_T = TypeVar("_T")
 _POLL_S: Final = 0.05
 
 
@@ -53,7 +52,7 @@ async def fetch_call_values(
     return [decode_result(each) for each in answer.values or (b"",)]
 
 
-async def _fetch_final(fetch: Callable[[int, bytes], Awaitable[Viewed[_T]]], outcome: Outcome) -> _T:
+async def _fetch_final[T](fetch: Callable[[int, bytes], Awaitable[Viewed[T]]], outcome: Outcome) -> T:
     """Return a view of a transaction from a state that has it."""
     while True:
         with allow_stale():  # A result never changes.

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Generic
+from typing import Any
 
 from p2pledger.client.api.code.application_results import ApplicationEvent, decode_result, event_of, refusal_of
 from p2pledger.client.api.outcomes import Outcome, Refused
-from p2pledger.primitives.applications.calls import Call, ValueT
+from p2pledger.primitives.applications.calls import Call
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -17,7 +17,7 @@ from p2pledger.primitives.responses.application_reads import SimulatedCalls
 
 
 @dataclass(frozen=True, slots=True)
-class CallSimulation(Generic[ValueT]):
+class CallSimulation[ValueT = Any]:
     """The ``value``, ``events`` and ``steps`` that a call would have in a block of this ``height`` and ``time_ms``.
 
     The events have the number 0, and no transaction.

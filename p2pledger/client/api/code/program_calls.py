@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from hashlib import sha256
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import trio
 
@@ -82,9 +82,9 @@ from p2pledger.primitives.responses.programs import (
 )
 from p2pledger.primitives.schema.schemas import Operation
 
-Source: TypeAlias = str | os.PathLike[str] | CompiledProgram
+type Source = str | os.PathLike[str] | CompiledProgram
 """The path of a Vyper file, or a program that is compiled already."""
-AllowanceInput: TypeAlias = str | Sequence[str]
+type AllowanceInput = str | Sequence[str]
 """The most that a program may take, such as ``100.00 CNY@ICBC``; one text for each asset."""
 
 _MAX_TRACE_PAGES: Final = 8

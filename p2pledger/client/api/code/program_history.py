@@ -43,7 +43,7 @@ def to_run(line: RunLine, program: bytes, coder: AbiCoder) -> Run:
     )
 
 
-async def _runs_newest_first(past: Queries, program: bytes, caller: bytes) -> AsyncGenerator[RunLine, None]:
+async def _runs_newest_first(past: Queries, program: bytes, caller: bytes) -> AsyncGenerator[RunLine]:
     after = b""
     while True:
         page = (await past.view(ProgramRuns, "program_runs", program, caller, True, _PAGE_SIZE, after)).statement

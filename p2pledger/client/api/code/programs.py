@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import asdict
 from decimal import Decimal
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.client.api.code import program_calls, program_history
 from p2pledger.client.api.code.program_files import OpenedProgram, fetch_programs, open_program, resolve_program
@@ -38,7 +38,6 @@ from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.typed_text import normalise_number
 
-_T = TypeVar("_T")
 _UTC_TODAY: Final = "today UTC"
 
 
@@ -210,7 +209,7 @@ class ProgramCalls(LedgerBase):
         day = day_text(self._now_ms // DAY_MS) if day == _UTC_TODAY else day
         return await self.do("publish_value", by=who, name=name, value=value, day=day)
 
-    async def _read_displayed(self, names: Names, work: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
+    async def _read_displayed[T](self, names: Names, work: Callable[[], Awaitable[T]], timeout_s: float = 60.0) -> T:
         return await self._read_with_retry(lambda: run_with_display(self.client, names, work), timeout_s)
 
     async def _resolve_caller(self, who: str) -> bytes:

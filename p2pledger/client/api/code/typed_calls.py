@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from decimal import Decimal
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from p2pledger.primitives.applications.calls import Call, checked_result_of
 from p2pledger.primitives.applications.interface import Application, kind_of
 from p2pledger.primitives.errors import InvalidInput
 
-Pay: TypeAlias = Mapping[str, str | int | Decimal] | None
-ApplicationT = TypeVar("ApplicationT", bound=Application)
+type Pay = Mapping[str, str | int | Decimal] | None
 
 
 def complete_call(method: str | Call, arguments: Mapping[str, object], by: object = "", pay: Pay = None) -> Call:

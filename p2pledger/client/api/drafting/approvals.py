@@ -14,7 +14,7 @@ from datetime import timedelta
 from functools import partial
 from hashlib import sha256
 from itertools import zip_longest
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.client.api.checks.booking_warnings import require_no_unattributed
 from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
@@ -87,7 +87,6 @@ _POSTED_AT_ONCE: Final = 24
 _EXECUTED_AT_ONCE: Final = 256
 _MAX_COMPARED_STEPS: Final = 256
 """The largest request with which the client compares a new one. Larger ones are imports."""
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -446,11 +445,11 @@ class ApprovalQueue:
             raise InvalidInput(f"your fee account {payer.hex()} cannot pay", hint=hint, code="cannot_pay_fee")
         return outcome
 
-    async def _fetch(self, kind: type[_T], view: str, subject: bytes) -> _T:
+    async def _fetch[T](self, kind: type[T], view: str, subject: bytes) -> T:
         fetch = partial(fetch_all_pages, lambda after: self.client.view(kind, view, subject, after))
         return (await self._read(fetch)).statement
 
-    async def _read(self, fetch: Callable[[], Awaitable[_T]]) -> _T:
+    async def _read[T](self, fetch: Callable[[], Awaitable[T]]) -> T:
         return await read_with_retry([self.client], fetch, self._timeout_s)
 
 

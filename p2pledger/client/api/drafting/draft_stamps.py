@@ -9,7 +9,7 @@ import os
 from collections import Counter
 from collections.abc import Collection, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.clocks import read_node_clock
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.drafting.drafts import Draft
     from p2pledger.primitives.chain.genesis import Genesis
 
-Route: TypeAlias = Literal["file", "posting", "request"]
+type Route = Literal["file", "posting", "request"]
 
 _MAX_CLOCK_SKEW_MS: Final = 60_000
 _NEW_DRAFT: Final = "Make a new draft"

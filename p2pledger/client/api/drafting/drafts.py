@@ -263,7 +263,7 @@ def posted_drafts_signed_by(draft: Draft) -> Iterator[tuple[bytes, PostDraft | N
     for identifier in dict.fromkeys(one.draft for one in own if isinstance(one, SignDraft)):
         try:
             operations = list(map(decode_operation, known[identifier].operations))
-        except (KeyError, PeerFault):
+        except KeyError, PeerFault:
             yield identifier, None, []
         else:
             yield identifier, known[identifier], operations

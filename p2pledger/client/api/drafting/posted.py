@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar
 
 from p2pledger.client.api.checks.booking_warnings import (
     require_no_equal_posting,
@@ -59,8 +58,6 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import escape_invisible, html_table
 from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_time
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,7 +261,7 @@ class PostedDrafts:
         ).statement
         return list(found.lines), found.time_ms
 
-    async def _read_with_retry(self, fetch: Callable[[], Awaitable[_T]]) -> _T:
+    async def _read_with_retry[T](self, fetch: Callable[[], Awaitable[T]]) -> T:
         return await read_with_retry([self.client], fetch, self._timeout_s)
 
     def _verify_draft(self, line: DraftLine, identifier: bytes) -> PostedDraft:

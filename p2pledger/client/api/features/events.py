@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cache
 from math import inf
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Final, Self
 
 import trio
 
@@ -169,10 +169,7 @@ def parse_cursor(after: str | int) -> Position:
     return Position(int(found[1]), bytes.fromhex(found[2]), int(found[3]))
 
 
-_EventT = TypeVar("_EventT", bound=Event)
-
-
-class Stream(Generic[_EventT]):
+class Stream[EventT: Event]:
     """A stream of entries from an index, endless unless ``until`` is given.
 
     If the node with the index is unreachable, it waits or continues at another. Raises RequestFailed ``no_index`` if no
@@ -213,7 +210,7 @@ class Stream(Generic[_EventT]):
         """Account names by account; hexadecimal for accounts that had no name when first seen."""
         self._assets: dict[bytes, tuple[str, int]] = {}
         """The name and decimals of each asset."""
-        self._buffered_events: list[_EventT] = []
+        self._buffered_events: list[EventT] = []
         self._is_key_refused = False
         self._own_node_wait = OwnNodeWait(client, is_endless=until is None)
         self.stale: Staleness | None = None
@@ -222,14 +219,14 @@ class Stream(Generic[_EventT]):
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> _EventT:
+    async def __anext__(self) -> EventT:
         if not self._buffered_events:
             self._buffered_events = (await self.page())[::-1]
         if not self._buffered_events:
             raise StopAsyncIteration
         return self._buffered_events.pop()
 
-    async def page(self) -> list[_EventT]:
+    async def page(self) -> list[EventT]:
         """Wait for an event, and return up to 1,000. The result is empty at the end of the stream."""
         names = await self._refresh_names(fresh=False)
         account = parse_scalar(Account("account"), self._account, names)
@@ -354,7 +351,7 @@ class Stream(Generic[_EventT]):
     async def _fetch(self, index: IndexClient, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
         raise NotImplementedError
 
-    async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[_EventT]:
+    async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[EventT]:
         raise NotImplementedError
 
 

@@ -8,7 +8,7 @@ from dataclasses import field, fields
 from decimal import Decimal
 from functools import cached_property
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack, cast
 
 import trio
 
@@ -41,7 +41,6 @@ from p2pledger.primitives.text.display import to_json_value
 if TYPE_CHECKING:
     from p2pledger.client.api.features.bulk import BulkCalls
 
-_T = TypeVar("_T")
 _outcome_values: Final = attrgetter(*[each.name for each in fields(Outcome) if not each.kw_only])
 _MAX_PASSES: Final = 8
 """The maximum passes of a mass cancel, in case orders are replaced faster than they are cancelled."""
@@ -183,10 +182,10 @@ class OrderFields(TypedDict, total=False):
     replaces: str | bytes | int | None
 
 
-def _from_response_lines(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
+def _from_response_lines[T](kind: type[T], names: Names, *lines: object, **given: Any) -> T:
     """Build a ``kind`` from the equally named fields of response lines, converting party names and amounts."""
     convert = _converter(kind, tuple(map(type, lines)), tuple(given))
-    return cast("_T", convert(names, lines, given))
+    return cast("T", convert(names, lines, given))
 
 
 @cache_per_class

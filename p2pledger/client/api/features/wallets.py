@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import trio
 
@@ -55,7 +55,7 @@ class Wallet(Protocol):
     async def withdraw(self, asset: bytes, *, timeout_s: float) -> list[Outcome]: ...
 
 
-WalletFactory: TypeAlias = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
+type WalletFactory = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
 """A function that returns the wallet of an account, given the local keys."""
 
 

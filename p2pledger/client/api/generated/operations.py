@@ -4,13 +4,12 @@
 # mypy: disable-error-code="empty-body"
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
-from typing import Any, Generic, TypeAlias, TypeVar, overload
+from typing import Any, overload
 
-_T = TypeVar("_T")
-_Number: TypeAlias = str | int | Decimal
-_Record: TypeAlias = str | Mapping[str, object] | Sequence[object]
+_Number = str | int | Decimal
+_Record = str | Mapping[str, object] | Sequence[object]
 
-class Operations(Generic[_T]):
+class Operations[T]:
     def accept_quote(
         self, /, *,
         by: str | bytes,
@@ -18,14 +17,14 @@ class Operations(Generic[_T]):
         security: str | bytes,
         quantity: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Accepts a firm quote, wholly or in part. The securities and the money are exchanged at once."""
     def accept_sale(
         self, /, *,
         by: str | bytes,
         sale: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Accepts a sale as its buyer, and reserves the whole price. The company and then the investors have their time
         to decide."""
     def accredit(
@@ -34,7 +33,7 @@ class Operations(Generic[_T]):
         issuer: str | bytes,
         until_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Accredits an issuer until a given time. A time in the past ends the accreditation. Signed by ``by``."""
     def activate_rules(
         self, /, *,
@@ -42,7 +41,7 @@ class Operations(Generic[_T]):
         epoch: _Number,
         approvals: str | Sequence[_Record],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Activates a later rules version from the first block of ``epoch``. Anybody may submit it, because it carries
         its own approvals: pairs of a validator's key and its signature over ``rules_message``, in ascending key
         order."""
@@ -56,7 +55,7 @@ class Operations(Generic[_T]):
         unique: bool | str | None = None,
         separate: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Posts the next step of an approval request."""
     def add_legs(
         self, /, *,
@@ -65,7 +64,7 @@ class Operations(Generic[_T]):
         first: _Number,
         legs: str | Sequence[_Record],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Adds the next legs to an incomplete instruction."""
     def add_record(
         self, /, *,
@@ -87,7 +86,7 @@ class Operations(Generic[_T]):
         conditions: str | Sequence[_Record] | None = None,
         details: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Adds a SAFE, a note, a warrant or the vesting of issued shares to a cap table. Signed by the company."""
     def admit_trader(
         self, /, *,
@@ -95,7 +94,7 @@ class Operations(Generic[_T]):
         party: str | bytes,
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Admits a party to a venue's members-only books, or ends its membership."""
     def affirm(
         self, /, *,
@@ -108,7 +107,7 @@ class Operations(Generic[_T]):
         venue: _Number | None = None,
         otc: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Affirms all legs of an instruction for one account."""
     def agree_contract(
         self, /, *,
@@ -120,7 +119,7 @@ class Operations(Generic[_T]):
         greatest_age: _Number | None = None,
         text_hash: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Creates a contract between two accounts, which the ledger then executes. Signed by both."""
     def agree_link(
         self, /, *,
@@ -130,7 +129,7 @@ class Operations(Generic[_T]):
         limit: _Number | None = None,
         until_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Lets units of an instrument move from one register to another. Signed by both depositories."""
     def agree_margin(
         self, /, *,
@@ -142,7 +141,7 @@ class Operations(Generic[_T]):
         eligible: str | Sequence[_Record] | None = None,
         text_hash: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Adds daily valuation and margin calls to a contract. Signed by both sides."""
     def agree_repo_terms(
         self, /, *,
@@ -158,7 +157,7 @@ class Operations(Generic[_T]):
         year_days: _Number | None = None,
         calendar: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Creates or amends the master agreement for all repos and pledges of two accounts in one money. Signed by
         both."""
     def allocate(
@@ -169,7 +168,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Moves shares in an omnibus account from one beneficiary to another. Signed by the account's owner."""
     def allocate_block(
         self, /, *,
@@ -179,7 +178,7 @@ class Operations(Generic[_T]):
         allocations: str | Sequence[_Record],
         agreed_by: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Replaces a block trade by one trade for each sub-account, at the same price. Each settles or fails alone."""
     def allow_partial(
         self, /, *,
@@ -189,7 +188,7 @@ class Operations(Generic[_T]):
         asset: str | bytes | None = None,
         least: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Allows or forbids partial settlement of an account's trades: for one trade, one security, or all."""
     def announce_action(
         self, /, *,
@@ -209,7 +208,7 @@ class Operations(Generic[_T]):
         year_days: _Number | None = None,
         ex_day: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Announces a payment to the holders of an asset. The same salt corrects an earlier announcement. Signed by the
         issuer and the asset's depository."""
     def announce_reorganisation(
@@ -228,7 +227,7 @@ class Operations(Generic[_T]):
         calendar: _Number | None = None,
         ex_day: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Announces a split, stock dividend, spin-off, merger, partial call, tender, conversion or exercise of
         rights."""
     def appeal(
@@ -237,7 +236,7 @@ class Operations(Generic[_T]):
         party: str | bytes,
         document: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Records an appeal against a regulatory order. Only the order's authorities can lift it."""
     def append_entry(
         self, /, *,
@@ -247,7 +246,7 @@ class Operations(Generic[_T]):
         data: str | bytes | None = None,
         header: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Appends an entry to a channel. The entry also records the transfers of its transaction."""
     def appoint_proxy(
         self, /, *,
@@ -257,14 +256,14 @@ class Operations(Generic[_T]):
         holder: str | bytes | None = None,
         omnibus: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Appoints, replaces or revokes a holder's proxy for an open vote. The former proxy's ballots are withdrawn."""
     def approve_sale(
         self, /, *,
         by: str | bytes,
         sale: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Approves a sale as the company, and waives its right of first refusal."""
     def attest(
         self, /, *,
@@ -273,7 +272,7 @@ class Operations(Generic[_T]):
         as_of_ms: _Number,
         document: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Attests the deposits that back a bank's money at a given time. Signed by the money's attestor."""
     def attest_latency(
         self, /, *,
@@ -281,7 +280,7 @@ class Operations(Generic[_T]):
         period: _Number,
         latency_ms: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reports a validator's block latency in the period that began at height ``period``. Signed by the node key
         ``validator``. Nodes send it automatically."""
     def authorise_money(
@@ -294,7 +293,7 @@ class Operations(Generic[_T]):
         attestor: str | bytes | None = None,
         greatest_age_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Authorises an asset as money. Signed by the central bank, and for bank money also by the bank and its reserve
         account."""
     def authorise_penalties(
@@ -304,7 +303,7 @@ class Operations(Generic[_T]):
         money: str | bytes,
         daily_limit: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Authorises the ledger to debit an account's penalties in a market, up to a daily limit."""
     def authorise_venue(
         self, /, *,
@@ -312,7 +311,7 @@ class Operations(Generic[_T]):
         venue: str | bytes,
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Grants or revokes a venue's authority to move an account's units without an affirmation."""
     def bid_rate(
         self, /, *,
@@ -322,7 +321,7 @@ class Operations(Generic[_T]):
         rate: _Number,
         net_long: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Enters a competitive bid in an auction by yield or discount rate, and sets the money aside."""
     def call_application(
         self, /, *,
@@ -331,7 +330,7 @@ class Operations(Generic[_T]):
         arguments: str | bytes | None = None,
         payments: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Calls a method of the application that the genesis names."""
     def call_program(
         self, /, *,
@@ -341,7 +340,7 @@ class Operations(Generic[_T]):
         gas: _Number | None = None,
         allowances: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Calls a program. It can take from the caller only what the allowances state, and only during this call."""
     def call_vote(
         self, /, *,
@@ -361,7 +360,7 @@ class Operations(Generic[_T]):
         calendar: _Number | None = None,
         document: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Calls a vote of the holders at a record date: on a resolution or, with candidates, a cumulative election.
         Signed by the issuer and the depository of each asset."""
     def cancel(
@@ -369,14 +368,14 @@ class Operations(Generic[_T]):
         instruction: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels or rejects an instruction, or agrees to its cancellation."""
     def cancel_offering(
         self, /, *,
         by: str | bytes,
         offering: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels an offering before its close, or gives up a funded campaign. The investors are refunded."""
     def cancel_options(
         self, /, *,
@@ -386,14 +385,14 @@ class Operations(Generic[_T]):
         with_holder: bool | str | None = None,
         reason: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels options, the last to vest first, and returns them to their pool. Signed by the issuer."""
     def cancel_payment(
         self, /, *,
         account: str | bytes,
         payment: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Returns a queued payment to its payer. Signed by ``account``: the payer, or the payer's bank."""
     def cancel_recovery(
         self, /, *,
@@ -401,28 +400,28 @@ class Operations(Generic[_T]):
         number: _Number,
         by: str | Sequence[str | bytes],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels a recovery during its time lock. The account's current keys cannot do this alone."""
     def cancel_sale(
         self, /, *,
         by: str | bytes,
         sale: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a sale or a drag-along that is not binding yet, or rejects a sale that needs the company's approval."""
     def cancel_task(
         self, /, *,
         by: str | bytes,
         task: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Deletes a parked task, a scheduled task that was suspended after a fault. Signed by all of its parties."""
     def cancel_trading_order(
         self, /, *,
         by: str | bytes | None = None,
         order: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels the rest of a trading order, and releases its money or units."""
     def cast_ballot(
         self, /, *,
@@ -434,7 +433,7 @@ class Operations(Generic[_T]):
         holder: str | bytes | None = None,
         omnibus: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Casts the votes of one holder in one share class, and replaces the earlier ballot."""
     def cast_vote(
         self, /, *,
@@ -442,7 +441,7 @@ class Operations(Generic[_T]):
         proposal: str | bytes | int,
         ranking: str | Sequence[_Number] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Votes on a proposal by ranking its options, best first. Option 0 is no change: rank 1 for yes, 0 for no, or
         nothing to abstain. Signed by ``by``."""
     def change_repo_rate(
@@ -451,13 +450,13 @@ class Operations(Generic[_T]):
         rate: _Number,
         day: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Replaces a repo by one with a new rate from a given day. Signed by both; all interest is paid at the end."""
     def checkpoint_link(
         self, /, *,
         ledger: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Records a checkpoint for a linked ledger: no trade with an earlier deadline awaits that ledger's vote. That
         ledger can then remove its old votes from its state."""
     def close_channel(
@@ -465,14 +464,14 @@ class Operations(Generic[_T]):
         owner: str | bytes,
         channel: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Deletes a channel. Nodes no longer serve its entries, and its replicas stop."""
     def close_cycle(
         self, /, *,
         market: _Number,
         cycle: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Closes a market's open netting cycle early."""
     def close_day(
         self, /, *,
@@ -481,7 +480,7 @@ class Operations(Generic[_T]):
         day: _Number,
         reason: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Closes a business day at short notice. Everything due on it, locked or not, moves to the next business
         day."""
     def close_out_repos(
@@ -492,14 +491,14 @@ class Operations(Generic[_T]):
         prices: str | Sequence[_Record] | None = None,
         agreed: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Closes out all repos and pledges with a defaulting counterparty, and nets the debts into one sum."""
     def close_pool(
         self, /, *,
         by: str | bytes,
         asset: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Winds a pool down: units can only leave it, and it closes with the last one. Signed by ``by``."""
     def commit_units(
         self, /, *,
@@ -509,14 +508,14 @@ class Operations(Generic[_T]):
         amount: _Number,
         calendar: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Commits units to a venue until the end of the day. The venue can settle against these units only."""
     def consent_to_drag(
         self, /, *,
         by: str | bytes,
         sale: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Consents to a drag-along with all free shares of an account, which are reserved until it is decided."""
     def correct_instruction(
         self, /, *,
@@ -531,7 +530,7 @@ class Operations(Generic[_T]):
         venue: str | bytes | None = None,
         otc: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Restates an unmatched or rejected instruction, and matches it again."""
     def correct_value(
         self, /, *,
@@ -541,7 +540,7 @@ class Operations(Generic[_T]):
         value: _Number,
         reason: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Corrects a published price or rate. The earlier value stays visible, and nothing final is undone."""
     def cross(
         self, /, *,
@@ -551,7 +550,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         salt: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Moves free units of an account to another register under a standing link. Signed by ``account``."""
     def decide_approval(
         self, /, *,
@@ -561,14 +560,14 @@ class Operations(Generic[_T]):
         steps: str | bytes | None = None,
         reason: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Approves all pending steps of a request, or rejects some or all of them."""
     def declare_default(
         self, /, *,
         account: str | bytes,
         market: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Declares a member in default. Its open trades are closed out, and its cover goes to its creditors."""
     def decline_draft(
         self, /, *,
@@ -576,14 +575,14 @@ class Operations(Generic[_T]):
         by: str | bytes,
         reason: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a posted draft without executing it. An account that has signed can still decline."""
     def decline_posting(
         self, /, *,
         by: str | bytes,
         posting: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Declines a quote, which ends it, or a request that names the sender as a dealer."""
     def decree(
         self, /, *,
@@ -592,7 +591,7 @@ class Operations(Generic[_T]):
         title: _Number,
         changes: str | Sequence[str | bytes],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Makes changes without a vote. Signed by ``by``, the designated operator."""
     def define(
         self, /, *,
@@ -602,7 +601,7 @@ class Operations(Generic[_T]):
         issuer: str | bytes,
         name: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Defines an asset. Signed by the depository that keeps the register, and by the issuer."""
     def deliver_repo_part(
         self, /, *,
@@ -611,7 +610,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         units: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Settles part of a repo's start or end that is due. Signed by both; the rest becomes a separate repo."""
     def deploy_program(
         self, /, *,
@@ -626,7 +625,7 @@ class Operations(Generic[_T]):
         abi: str | bytes | None = None,
         compiler: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Deploys a program of EVM bytecode. It gets an account of the deployer's party, which only its code
         controls."""
     def describe(
@@ -644,7 +643,7 @@ class Operations(Generic[_T]):
         governing_law: _Number | None = None,
         documents: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets the reference data of an asset, and leaves it suspended. Signed by ``by``, its depository, and by its
         issuer."""
     def drop_permission(
@@ -652,7 +651,7 @@ class Operations(Generic[_T]):
         by: str | bytes,
         name: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Removes a permission. Signed by ``by``: the party that set it, or an operator."""
     def earmark(
         self, /, *,
@@ -665,7 +664,7 @@ class Operations(Generic[_T]):
         refusers: str | Sequence[str | bytes] | None = None,
         as_of_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Votes for a trade across ledgers, and sets this ledger's legs aside. Signed by their deliverers."""
     def elect(
         self, /, *,
@@ -675,13 +674,13 @@ class Operations(Generic[_T]):
         units: _Number,
         option: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Elects an option of a reorganisation for some units, which are set aside with any subscription money."""
     def end_contract(
         self, /, *,
         contract: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Terminates a contract early, without further payments. Signed by both sides."""
     def end_limit(
         self, /, *,
@@ -690,7 +689,7 @@ class Operations(Generic[_T]):
         kind: str | int,
         asset: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a limit: new trades no longer count against it."""
     def end_link(
         self, /, *,
@@ -699,7 +698,7 @@ class Operations(Generic[_T]):
         target: str | bytes,
         instrument: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Closes a link to new transfers. Signed by ``depository``, which keeps either of the two registers."""
     def end_record(
         self, /, *,
@@ -711,7 +710,7 @@ class Operations(Generic[_T]):
         trigger: _Number | None = None,
         reason: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a cap table record, such as a SAFE. It issues nothing, so the resulting certificates or records must
         exist already. Signed by the company."""
     def end_repo(
@@ -721,14 +720,14 @@ class Operations(Generic[_T]):
         by: str | bytes | None = None,
         release: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a repo early. Signed by both, unless one side gives notice on an open repo or releases a pledge."""
     def end_rscoin(
         self, /, *,
         central_bank: str | bytes,
         asset: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a money's RSCoin scheme at once if no note is left. Otherwise it gives a year's notice, and must be sent
         again after that year."""
     def enter_pool(
@@ -739,7 +738,7 @@ class Operations(Generic[_T]):
         leg: _Record,
         expires_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Turns free units into notes. Signed by ``source``, the keeper and the keys of any spent notes."""
     @overload
     def enter_trading_order(
@@ -757,7 +756,7 @@ class Operations(Generic[_T]):
         account: str | bytes | None = None,
         replaces: str | bytes | int | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Enters a bid or an ask into a book, and reserves its money or units. Each fill settles at once."""
     @overload
     def enter_trading_order(
@@ -775,9 +774,9 @@ class Operations(Generic[_T]):
         account: str | bytes | None = None,
         replaces: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Enters a bid or an ask into a book, and reserves its money or units. Each fill settles at once."""
-    def enter_trading_order(self, /, **fields: Any) -> _T: ...
+    def enter_trading_order(self, /, **fields: Any) -> T: ...
     def execute_approved(
         self, /, *,
         approval: str | bytes | int,
@@ -785,7 +784,7 @@ class Operations(Generic[_T]):
         step: _Number,
         keys: str | Sequence[str | bytes],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Executes a step of an approved request. It comes first in a transaction, followed by the step's
         operations."""
     def execute_draft(
@@ -793,14 +792,14 @@ class Operations(Generic[_T]):
         draft: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Completes a posted draft. It comes first in a transaction, followed by exactly the draft's operations."""
     def exercise_contract(
         self, /, *,
         contract: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Exercises a right: calls a loan (CLM), or exercises an option early."""
     def exercise_first_refusal(
         self, /, *,
@@ -809,7 +808,7 @@ class Operations(Generic[_T]):
         asset: str | bytes | None = None,
         quantity: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Buys shares of a sale in place of its buyer, at the same price, and reserves the money."""
     def exercise_options(
         self, /, *,
@@ -819,7 +818,7 @@ class Operations(Generic[_T]):
         price: _Number | None = None,
         money: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pays the exercise price of vested options, and issues the shares in the same step. Signed by the holder."""
     def expel_mintette(
         self, /, *,
@@ -829,7 +828,7 @@ class Operations(Generic[_T]):
         first: _Record,
         second: _Record,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Expels a mintette, given two of its signed statements that contradict each other."""
     def freeze_notes(
         self, /, *,
@@ -841,7 +840,7 @@ class Operations(Generic[_T]):
         document: str | bytes | None = None,
         expires_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Issues a regulatory order that freezes notes, without naming their owner. Signed by two regulators."""
     def fulfil_escrow(
         self, /, *,
@@ -849,7 +848,7 @@ class Operations(Generic[_T]):
         signers: str | Sequence[str | bytes] | None = None,
         preimage: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Releases an escrow to its beneficiary once its conditions are met."""
     def fund_action(
         self, /, *,
@@ -857,7 +856,7 @@ class Operations(Generic[_T]):
         money: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Funds a corporate action. Any surplus is returned after all holders are paid."""
     def grant_options(
         self, /, *,
@@ -878,7 +877,7 @@ class Operations(Generic[_T]):
         conditions: str | Sequence[_Record] | None = None,
         windows: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Grants options on new shares of a class. Signed by the issuer."""
     def grow_program(
         self, /, *,
@@ -886,7 +885,7 @@ class Operations(Generic[_T]):
         program: str | bytes,
         slots: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reserves more storage for a program. A reservation never shrinks."""
     def halt_book(
         self, /, *,
@@ -895,7 +894,7 @@ class Operations(Generic[_T]):
         on: bool | str,
         reason: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Halts or resumes trading in a book. Orders stay during a halt, and can be cancelled."""
     def import_history(
         self, /, *,
@@ -903,7 +902,7 @@ class Operations(Generic[_T]):
         first: _Number,
         entries: str | Sequence[_Record],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Appends past entries, with their dates, to the journal of a company whose import is not finished. It moves no
         units."""
     def instruct(
@@ -923,7 +922,7 @@ class Operations(Generic[_T]):
         venue: str | bytes | None = None,
         otc: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Enters a settlement instruction, with all or the first of its legs."""
     def issue(
         self, /, *,
@@ -931,7 +930,7 @@ class Operations(Generic[_T]):
         target: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Creates units. Signed by the asset's issuer."""
     def issue_claim(
         self, /, *,
@@ -941,14 +940,14 @@ class Operations(Generic[_T]):
         value: _Number | None = None,
         until_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Issues or renews a claim about a party. Signed by ``issuer``."""
     def issue_imported(
         self, /, *,
         company: str | bytes,
         holdings: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Makes a company live, which ends the import of its history, and issues the shares of imported
         certificates."""
     def issue_rscoin(
@@ -958,7 +957,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         owner: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Locks base money in the central bank's reserve, for a note that can be spent from the next period on."""
     def join_market(
         self, /, *,
@@ -968,7 +967,7 @@ class Operations(Generic[_T]):
         cap: _Number | None = None,
         terms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Makes an account a member of a market, or changes its cap. The member and the market's operator both sign."""
     def leave_campaign(
         self, /, *,
@@ -976,14 +975,14 @@ class Operations(Generic[_T]):
         campaign: str | bytes | int,
         keep: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Returns an investor's securities for its share of the unreleased money, during a vote or after a stop."""
     def leave_market(
         self, /, *,
         account: str | bytes,
         market: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a membership and returns its cover. The member and the market's operator both sign."""
     def leave_pool(
         self, /, *,
@@ -993,7 +992,7 @@ class Operations(Generic[_T]):
         leg: _Record,
         expires_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Turns a part of some notes into free units. Signed by the keeper and the keys of the spent notes."""
     def lift_restrictions(
         self, /, *,
@@ -1002,7 +1001,7 @@ class Operations(Generic[_T]):
         replaces: _Number,
         approvers: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends the restrictions of a share. It needs the same signatures as an amendment."""
     def list_booked_trades(
         self, /, *,
@@ -1012,7 +1011,7 @@ class Operations(Generic[_T]):
         last_day: _Number,
         prefixes: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Records whose books some trades come from, if they are entered for both sides without a posted draft."""
     def lock(
         self, /, *,
@@ -1021,7 +1020,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         controller: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Locks free units under a controller, who alone can release them. Signed by ``account``."""
     def lock_instruction(
         self, /, *,
@@ -1029,7 +1028,7 @@ class Operations(Generic[_T]):
         by: str | bytes,
         agreed_by: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Validates an instruction and reserves all of its units, which makes it irrevocable."""
     def move_repo_margin(
         self, /, *,
@@ -1040,7 +1039,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         withdraw: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pledges money or eligible securities as margin under a master agreement, or withdraws excess margin."""
     def novate_repo(
         self, /, *,
@@ -1048,7 +1047,7 @@ class Operations(Generic[_T]):
         ccp: str | bytes,
         terms: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Novates a repo into two, with a central counterparty between its sides. Signed by all three."""
     def offer_sale(
         self, /, *,
@@ -1060,7 +1059,7 @@ class Operations(Generic[_T]):
         price: _Number,
         expires_ms: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Offers restricted shares to a named buyer, and reserves them."""
     def open(
         self, /, *,
@@ -1068,7 +1067,7 @@ class Operations(Generic[_T]):
         salt: str | bytes | None = None,
         policy: str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Opens an account with a signing policy. Signed by ``opener``."""
     def open_campaign(
         self, /, *,
@@ -1094,7 +1093,7 @@ class Operations(Generic[_T]):
         insiders: str | Sequence[str | bytes] | None = None,
         cap_percent: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Opens a crowdfunding campaign: an offering, allotted pro rata, whose proceeds investors release by
         milestones."""
     def open_channel(
@@ -1104,7 +1103,7 @@ class Operations(Generic[_T]):
         writers: str | Sequence[str | bytes] | None = None,
         readers: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Opens a channel for ordered entries, or replaces the writers and readers of an open one."""
     def open_escrow(
         self, /, *,
@@ -1120,7 +1119,7 @@ class Operations(Generic[_T]):
         preimage_hash: str | bytes | None = None,
         expires_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Places units in escrow for a beneficiary. At least one condition is required, and all given ones must be
         met."""
     def open_offering(
@@ -1150,7 +1149,7 @@ class Operations(Generic[_T]):
         issuer_hash: str | bytes | None = None,
         witness_hash: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Offers an issuer's securities to the public, and sets them aside. The ledger allots them at the close."""
     def open_pool(
         self, /, *,
@@ -1159,7 +1158,7 @@ class Operations(Generic[_T]):
         regulator_key: _Record,
         keeper_key: _Record,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Switches on confidential holdings of an asset, or gives its pool a new regulator and new keys. Signed by the
         issuer, the asset's depository (the pool's keeper) and the regulator."""
     def open_repo(
@@ -1178,7 +1177,7 @@ class Operations(Generic[_T]):
         income: str | int | None = None,
         largest_piece: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Enters a repo or a pledge under a master agreement. Signed by both; the ledger settles its start and its
         end."""
     def open_rscoin_period(
@@ -1192,7 +1191,7 @@ class Operations(Generic[_T]):
         total: _Number | None = None,
         cover: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Closes the current RSCoin period, if there is one, and opens the next with the audited notes."""
     def open_sub_account(
         self, /, *,
@@ -1200,7 +1199,7 @@ class Operations(Generic[_T]):
         salt: str | bytes | None = None,
         customer: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Opens a customer's sub-account of an omnibus account. Signed by the account's owner."""
     def order(
         self, /, *,
@@ -1221,7 +1220,7 @@ class Operations(Generic[_T]):
         lifts: str | bytes | int | None = None,
         only: str | Sequence[str | bytes | int] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Issues a regulatory order over the holdings of a party, an account or everybody. Signed by two regulators."""
     def order_recovery(
         self, /, *,
@@ -1232,21 +1231,21 @@ class Operations(Generic[_T]):
         document: str | bytes,
         lock_hours: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Replaces an account's keys after a time lock. Signed by two regulators."""
     def pair_booking(
         self, /, *,
         booking: str | bytes,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """States that a deal which the other firm has booked is in this firm's books too. Equal terms are then new."""
     def pair_off_repos(
         self, /, *,
         repo: str | bytes | int,
         against: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pairs off two repos that are due on the same day, so that only the differences move. Signed by both."""
     def pay(
         self, /, *,
@@ -1254,7 +1253,7 @@ class Operations(Generic[_T]):
         target: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Transfers native money. Signed by ``source``."""
     def pay_across(
         self, /, *,
@@ -1267,7 +1266,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number | None = None,
         may_wait: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pays a customer of another bank: burns the payer's money, moves reserves, and mints the payee's. Signed by
         ``payer``."""
     def pay_obligation(
@@ -1277,7 +1276,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pays an obligation, or a part of it, from any account of the debtor's party."""
     def pay_pool_income(
         self, /, *,
@@ -1288,7 +1287,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         target: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Passes on money that a pool has received for its holders. Signed by ``by``."""
     def place_offer(
         self, /, *,
@@ -1302,7 +1301,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number,
         taker: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Offers lots of one asset for another. The offered units are escrowed at once."""
     def port_account(
         self, /, *,
@@ -1311,7 +1310,7 @@ class Operations(Generic[_T]):
         policy: str,
         upper: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Gives an account of an expelled custodian a new custodian and new keys. Signed by the account's owner and the
         new custodian."""
     def port_holding(
@@ -1321,7 +1320,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         target: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Moves a customer's units out of an expelled member's omnibus account. A customer may also move restricted
         shares from any omnibus account into its own. Signed by the customer and the owner of the target."""
     def post_cover(
@@ -1331,7 +1330,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pledges money or eligible securities as cover for a member's debts in a market."""
     def post_draft(
         self, /, *,
@@ -1341,7 +1340,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number,
         separate: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Posts operations for other accounts to sign. Posting neither signs them nor reserves units."""
     def post_indication(
         self, /, *,
@@ -1354,7 +1353,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number,
         price: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Publishes an indication of interest to buy or sell. It is not binding, and reserves nothing."""
     def propose(
         self, /, *,
@@ -1364,7 +1363,7 @@ class Operations(Generic[_T]):
         options: str | Sequence[_Record],
         height: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Puts changes to the network to a vote. They are not enacted before ``height``. Signed by ``by``."""
     def propose_drag(
         self, /, *,
@@ -1374,7 +1373,7 @@ class Operations(Generic[_T]):
         price: _Number,
         expires_ms: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Bids one price for all shares, and reserves the money. If the majority consents, every holder must sell."""
     def publish_program_file(
         self, /, *,
@@ -1382,7 +1381,7 @@ class Operations(Generic[_T]):
         program: str | bytes,
         content: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Publishes a program's source or ABI on the ledger. The file must have the hash that was given at
         deployment."""
     def publish_value(
@@ -1392,7 +1391,7 @@ class Operations(Generic[_T]):
         day: _Number,
         value: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Publishes a price or rate for a day. It applies to contracts that name this account as a publisher."""
     def quarantine(
         self, /, *,
@@ -1402,7 +1401,7 @@ class Operations(Generic[_T]):
         document: str | bytes,
         locked_trades: str | int | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Blocks all new use of a failed bank's money, or lifts the block. Signed by ``authority``."""
     def reconcile(
         self, /, *,
@@ -1411,7 +1410,7 @@ class Operations(Generic[_T]):
         total: _Number,
         statement: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reports the end-of-day total of the external register that a mirror asset reflects. Signed by the mirror's
         depository."""
     def record_leaver(
@@ -1422,7 +1421,7 @@ class Operations(Generic[_T]):
         last_day: _Number | None = None,
         with_holder: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels the unvested options of a holder who leaves today, and starts the exercise window of the vested
         ones."""
     def record_vesting(
@@ -1433,7 +1432,7 @@ class Operations(Generic[_T]):
         day: _Number | None = None,
         accelerated: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Records the vesting start or an event of a grant, or vests options ahead of schedule. Signed by the
         issuer."""
     def redeem(
@@ -1442,7 +1441,7 @@ class Operations(Generic[_T]):
         source: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Destroys free units. Signed by ``source`` and by the asset's issuer."""
     def redeem_notes(
         self, /, *,
@@ -1451,7 +1450,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         blinder: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Cancels notes of a redeemed bond, and adds their money to the income that the keeper distributes. Only their
         total becomes public. Signed by the keeper."""
     def redeem_rscoin(
@@ -1464,7 +1463,7 @@ class Operations(Generic[_T]):
         index: _Number,
         path: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pays a note out of the reserve, into the account that the note names."""
     def refuse_trade(
         self, /, *,
@@ -1481,7 +1480,7 @@ class Operations(Generic[_T]):
         certificate: str | bytes | None = None,
         proof: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Votes against a trade across ledgers that is not earmarked here. Signed by ``by``."""
     def register_account(
         self, /, *,
@@ -1492,7 +1491,7 @@ class Operations(Generic[_T]):
         kind: str | int,
         upper: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Registers the owner and custodian of an account. Signed by the account, its owner and its custodian."""
     def register_party(
         self, /, *,
@@ -1503,7 +1502,7 @@ class Operations(Generic[_T]):
         country: _Number | None = None,
         roles: str | Sequence[str | int] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Registers an account as a party with a name and roles, or updates its entry. Signed by the sponsor and the
         party."""
     def relay_validators(
@@ -1513,7 +1512,7 @@ class Operations(Generic[_T]):
         headers: str | Sequence[str | bytes],
         certificate: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Proves the validators of a linked ledger's next epoch."""
     def relay_votes(
         self, /, *,
@@ -1525,7 +1524,7 @@ class Operations(Generic[_T]):
         checkpoint_ms: _Number | None = None,
         checkpoint_path: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Proves a final header of a linked ledger and that ledger's votes on trades. Finishes the trades that these
         votes decide."""
     def release(
@@ -1535,7 +1534,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         controller: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Releases locked units to their owner. Signed by ``controller``."""
     def release_collateral(
         self, /, *,
@@ -1544,7 +1543,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Releases collateral that the counterparty has pledged."""
     def release_notes(
         self, /, *,
@@ -1554,14 +1553,14 @@ class Operations(Generic[_T]):
         lifts: str | bytes | int,
         notes: str | Sequence[str | bytes | int],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Lifts a freeze from some or all of its notes. Signed by two regulators."""
     def release_payment(
         self, /, *,
         account: str | bytes,
         payment: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Retries a queued payment now. Signed by ``account``: the payer, or the payer's bank."""
     def release_units(
         self, /, *,
@@ -1571,7 +1570,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Releases unused committed units, or a venue's reservation."""
     def reopen_day(
         self, /, *,
@@ -1579,7 +1578,7 @@ class Operations(Generic[_T]):
         calendar: _Number,
         day: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reopens a day that was closed at short notice. Business that has already moved keeps its new date."""
     def replace_node_key(
         self, /, *,
@@ -1588,7 +1587,7 @@ class Operations(Generic[_T]):
         new_key: str | bytes,
         proof: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Gives a member's validator seat a new node key, without a vote. Signed by ``by``."""
     def replace_pool_key(
         self, /, *,
@@ -1597,14 +1596,14 @@ class Operations(Generic[_T]):
         key: _Record,
         address: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Replaces the keeper's or the regulator's key for new notes. Existing notes stay valid. Signed by ``by``."""
     def report(
         self, /, *,
         first: str | bytes,
         second: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reports equivocation: two conflicting statements signed by one key (``evidence.py``). Anybody may submit
         it."""
     def report_fork(
@@ -1615,7 +1614,7 @@ class Operations(Generic[_T]):
         other_headers: str | Sequence[str | bytes] | None = None,
         other_certificate: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Freezes a link by proving that the foreign ledger has two final blocks at one height."""
     def report_milestone(
         self, /, *,
@@ -1624,7 +1623,7 @@ class Operations(Generic[_T]):
         milestone: _Number,
         report: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reports that a campaign's next milestone is reached, which opens the investors' vote."""
     def reprice_repo(
         self, /, *,
@@ -1633,7 +1632,7 @@ class Operations(Generic[_T]):
         asset: str | bytes | None = None,
         amount: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reprices a repo at today's price, by changing its cash or its collateral. Signed by both."""
     def request_approval(
         self, /, *,
@@ -1645,7 +1644,7 @@ class Operations(Generic[_T]):
         note: _Number | None = None,
         idempotency_key: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Opens an approval request, and signs it with the account's keys that sign this transaction. One suffices."""
     def request_quotes(
         self, /, *,
@@ -1658,7 +1657,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number,
         dealers: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Asks named dealers, or everybody, for firm quotes. It is not binding, and reserves nothing."""
     def reserve_units(
         self, /, *,
@@ -1668,7 +1667,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         calendar: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reserves an account's units for a venue's next trades. The holder cannot withdraw them before the day
         ends."""
     def restrict_transfers(
@@ -1693,7 +1692,7 @@ class Operations(Generic[_T]):
         replaces: _Number | None = None,
         approvers: str | Sequence[str | bytes] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Restricts a share, so that it changes hands only by a sale or a drag-along under these terms; or amends
         them."""
     def retry_task(
@@ -1701,14 +1700,14 @@ class Operations(Generic[_T]):
         by: str | bytes,
         task: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Puts a parked task, a scheduled task that was suspended after a fault, back into the queue."""
     def return_escrow(
         self, /, *,
         escrow: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Returns escrowed units to their owner before expiry. Signed by the beneficiary."""
     def reveal_secret(
         self, /, *,
@@ -1716,7 +1715,7 @@ class Operations(Generic[_T]):
         offering: str | bytes | int,
         secret: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reveals a secret of a lottery after the close: first the issuer's, then the witness's."""
     def revoke_claim(
         self, /, *,
@@ -1724,14 +1723,14 @@ class Operations(Generic[_T]):
         subject: str | bytes,
         topic: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Revokes a claim. Signed by ``issuer``, who issued it."""
     def roll_repo(
         self, /, *,
         repo: str | bytes | int,
         end_day: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Renews a repo at its end on the same terms. Signed by both; only the interest is paid then."""
     def secure_contract(
         self, /, *,
@@ -1740,7 +1739,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Pledges units as collateral for the account's debts under a contract."""
     def seize_note(
         self, /, *,
@@ -1756,7 +1755,7 @@ class Operations(Generic[_T]):
         account: str | bytes | None = None,
         ticket_salt: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Claws back a note, frozen or not: proves its amount and pays it out in public. Signed by two regulators."""
     def send_quote(
         self, /, *,
@@ -1771,7 +1770,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number,
         lot: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Answers a posting with a firm quote, and reserves its securities or money."""
     def service_bond(
         self, /, *,
@@ -1784,7 +1783,7 @@ class Operations(Generic[_T]):
         publishers: str | Sequence[str | bytes] | None = None,
         greatest_age: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Lets the ledger announce and pay all coupons of a bond, and redeem it. Signed by the issuer and the asset's
         depository."""
     def set_book(
@@ -1804,7 +1803,7 @@ class Operations(Generic[_T]):
         calendar: _Number | None = None,
         timetable: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Lists a security in a venue's order book, or changes the book's terms."""
     def set_book_phase(
         self, /, *,
@@ -1812,7 +1811,7 @@ class Operations(Generic[_T]):
         book: str | bytes | int,
         phase: str | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Moves a book into another trading phase, until the next entry of its timetable."""
     def set_calendar(
         self, /, *,
@@ -1832,7 +1831,7 @@ class Operations(Generic[_T]):
         cash_tolerances: str | Sequence[_Record] | None = None,
         zone: str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Creates or amends a calendar. Locked instructions keep their dates and times."""
     def set_face_value(
         self, /, *,
@@ -1840,7 +1839,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         face_value: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets the face value of one unit of a security. Signed by ``by``, its depository."""
     def set_fail_rules(
         self, /, *,
@@ -1855,14 +1854,14 @@ class Operations(Generic[_T]):
         buy_in_days: _Number | None = None,
         retry_minutes: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets a market's penalty rates, retry times and buy-in day for failing trades."""
     def set_finality(
         self, /, *,
         asset: str | bytes,
         confirmations: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets the depth in blocks at which the asset's holders treat a block as final. 0 leaves it to the engine.
         Signed by the issuer."""
     def set_hold(
@@ -1871,7 +1870,7 @@ class Operations(Generic[_T]):
         party: str | bytes,
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Puts an instruction on hold, or releases the hold."""
     def set_holder_rules(
         self, /, *,
@@ -1883,7 +1882,7 @@ class Operations(Generic[_T]):
         most_holders: _Number | None = None,
         most_share_ppm: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Restricts who may acquire an asset, and how much of it. Signed by ``by``, the asset's depository."""
     def set_limit(
         self, /, *,
@@ -1893,7 +1892,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         limit: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets or changes a credit line, a venue limit, a counterparty limit or a trust limit."""
     def set_netting(
         self, /, *,
@@ -1907,7 +1906,7 @@ class Operations(Generic[_T]):
         publishers: str | Sequence[str | bytes] | None = None,
         greatest_age: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets whether and how a market nets its instructions. While it has members, only the times can change."""
     def set_off_obligations(
         self, /, *,
@@ -1915,7 +1914,7 @@ class Operations(Generic[_T]):
         obligation: str | bytes | int,
         against: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reduces two mutual obligations in one asset by the smaller amount. Either side may declare it."""
     def set_option_pool(
         self, /, *,
@@ -1923,7 +1922,7 @@ class Operations(Generic[_T]):
         name: _Number,
         reserved: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reserves shares of a class for grants, or changes the size of such a pool. Signed by the issuer."""
     def set_payment_policy(
         self, /, *,
@@ -1931,7 +1930,7 @@ class Operations(Generic[_T]):
         currency: _Number,
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets whether payments in a currency must use authorised money. Signed by its central bank."""
     def set_permission(
         self, /, *,
@@ -1947,7 +1946,7 @@ class Operations(Generic[_T]):
         from_ms: _Number | None = None,
         until_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Allows or denies operations within a scope. Allowing them to some denies them to all others. Signed by
         ``by``."""
     def set_policy(
@@ -1956,7 +1955,7 @@ class Operations(Generic[_T]):
         policy: str,
         key_names: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Replaces an account's signing policy with its next version. Signed by ``account`` under the current
         policy."""
     def set_priority(
@@ -1965,7 +1964,7 @@ class Operations(Generic[_T]):
         account: str | bytes,
         high: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets whether an account's holdings serve a trade before its other trades."""
     def set_recovery(
         self, /, *,
@@ -1975,7 +1974,7 @@ class Operations(Generic[_T]):
         lock_hours: _Number | None = None,
         may_suspend: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Names the guardians who may replace an account's keys. A later change takes effect only after the current
         time lock."""
     def set_share_class(
@@ -1991,7 +1990,7 @@ class Operations(Generic[_T]):
         votes_per_share: _Number | None = None,
         seniority: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Makes a security a share class of its issuer, or changes the terms of the class. Signed by the issuer."""
     def set_status(
         self, /, *,
@@ -1999,7 +1998,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         status: str | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Activates an instrument whose issuer is accredited, or suspends it. Signed by ``by``, its depository."""
     def set_validators(
         self, /, *,
@@ -2007,7 +2006,7 @@ class Operations(Generic[_T]):
         seats: str | Sequence[_Record],
         approvals: str | Sequence[_Record],
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Sets the validators from ``epoch`` on (simplex). Anybody may submit it, because it carries its own approvals:
         pairs of a validator's key and its signature over ``approval_message``, in ascending key order."""
     def set_venue(
@@ -2017,14 +2016,14 @@ class Operations(Generic[_T]):
         venue: str | bytes,
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Enables or disables a venue for an asset. Signed by ``by``, the asset's depository."""
     def settle(
         self, /, *,
         instruction: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Settles all legs of an instruction atomically, locking it first if necessary."""
     def settle_part(
         self, /, *,
@@ -2033,14 +2032,14 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         quantity: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Settles part of a trade against its share of the cash. The rest stays open."""
     def sign_draft(
         self, /, *,
         draft: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Signs a posted draft for one account. The last account uses ``execute_draft`` instead."""
     def stake(
         self, /, *,
@@ -2049,7 +2048,7 @@ class Operations(Generic[_T]):
         salt: str | bytes | None = None,
         key: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Stakes native money on the public key of a producer (pos) or delegate (dpos). Signed by ``account``."""
     def stamp_draft(
         self, /, *,
@@ -2060,7 +2059,7 @@ class Operations(Generic[_T]):
         joint_owners: str | Sequence[str | bytes] | None = None,
         key_days: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Ends a draft's operations, so that they settle once, and not after a reorganisation of their assets."""
     def start_recovery(
         self, /, *,
@@ -2069,7 +2068,7 @@ class Operations(Generic[_T]):
         policy: str,
         suspend: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Replaces an account's keys after its time lock. Signed by a threshold of its guardians."""
     def stop_market(
         self, /, *,
@@ -2079,7 +2078,7 @@ class Operations(Generic[_T]):
         expires_ms: _Number,
         document: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Stops all business on the ledger until it expires or is lifted. Signed by two regulators."""
     def subscribe(
         self, /, *,
@@ -2088,7 +2087,7 @@ class Operations(Generic[_T]):
         quantity: _Number,
         price: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Subscribes to an offering or a campaign, or adds to a subscription, and sets the money aside."""
     def substitute_repo(
         self, /, *,
@@ -2096,7 +2095,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         units: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Exchanges the collateral of a repo for another eligible security. Signed by both."""
     def sweep_program(
         self, /, *,
@@ -2105,7 +2104,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Moves a finished program's free units of one asset to the heir that the program has named. Signed by the
         heir."""
     def tag_along(
@@ -2115,7 +2114,7 @@ class Operations(Generic[_T]):
         asset: str | bytes | None = None,
         quantity: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Joins a founder's sale as a seller, at the same price, and reserves the shares."""
     def take_offer(
         self, /, *,
@@ -2128,7 +2127,7 @@ class Operations(Generic[_T]):
         gets_amount: _Number | None = None,
         cum_only: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Takes lots of an offer. Both assets are exchanged atomically."""
     def transfer(
         self, /, *,
@@ -2138,7 +2137,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         reference: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Transfers free units to another account. Signed by ``source``."""
     def transfer_notes(
         self, /, *,
@@ -2146,7 +2145,7 @@ class Operations(Generic[_T]):
         leg: _Record,
         expires_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Spends notes and creates two of the same total. Signed by the keeper and the keys of the spent notes."""
     def trust_issuer(
         self, /, *,
@@ -2155,14 +2154,14 @@ class Operations(Generic[_T]):
         issuer: str | bytes,
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Grants or withdraws trust in an issuer's claims on a topic. Signed by ``by``."""
     def unstake(
         self, /, *,
         account: str | bytes,
         stake: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws a whole stake. Signed by ``account``, its owner."""
     def vest_record(
         self, /, *,
@@ -2174,7 +2173,7 @@ class Operations(Generic[_T]):
         accelerated: _Number | None = None,
         stop: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Records a vesting start, an event or an acceleration of a record, or stops its vesting. Signed by the
         company."""
     def vote_in_campaign(
@@ -2184,7 +2183,7 @@ class Operations(Generic[_T]):
         verdict: str | int,
         report: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Votes on a milestone's report, or to stop a campaign. It replaces the investor's earlier vote."""
     def wake_program(
         self, /, *,
@@ -2192,13 +2191,13 @@ class Operations(Generic[_T]):
         program: str | bytes,
         gas: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Retries a program's failed scheduled run (wake-up) now, instead of waiting for the ledger's next attempt."""
     def withdraw_action(
         self, /, *,
         action: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws a corporate action before the end of its record date. Signed like the announcement."""
     def withdraw_cover(
         self, /, *,
@@ -2207,7 +2206,7 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws collateral (cover) that the account's net debit cap does not require."""
     def withdraw_note(
         self, /, *,
@@ -2219,7 +2218,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         blinder: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Reveals a note's amount and owner, and pays it to the owner's account without the keeper. Signed by
         ``by``."""
     def withdraw_offer(
@@ -2227,34 +2226,34 @@ class Operations(Generic[_T]):
         offer: str | bytes | int,
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws the remaining lots of an offer."""
     def withdraw_posting(
         self, /, *,
         by: str | bytes,
         posting: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws an indication, a request or the rest of a quote. Quotes that answer it stay firm."""
     def withdraw_proposal(
         self, /, *,
         by: str | bytes,
         proposal: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws an open proposal. Signed by ``by``, the proposer."""
     def withdraw_subscription(
         self, /, *,
         investor: str | bytes,
         offering: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws a subscription with all its bids before the cut-off, and frees its money."""
     def withdraw_vote(
         self, /, *,
         vote: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Withdraws a holders' vote before the end of its record date."""
     def write_off_obligation(
         self, /, *,
@@ -2264,6 +2263,6 @@ class Operations(Generic[_T]):
         amount: _Number,
         customer: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
-    ) -> _T:
+    ) -> T:
         """Forgives an amount of an obligation. If it is owed to a customer of an omnibus account, that customer signs
         too."""

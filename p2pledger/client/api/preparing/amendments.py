@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -38,21 +38,20 @@ if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.notation.values import Names
 
-_AmendmentT = TypeVar("_AmendmentT")
 _NO_FIELDS: Final[Mapping[str, Any]] = {}
 _MAX_SHOWN_ITEMS: Final = 10
 
 
-async def build_amendment(
+async def build_amendment[AmendmentT](
     client: Client,
-    kind: type[_AmendmentT],
+    kind: type[AmendmentT],
     fields: Mapping[str, Any],
     names: Names,
     salt: bytes = b"",
     *,
     earlier: Sequence[object] = (),
     first_terms: Mapping[str, Any] = _NO_FIELDS,
-) -> _AmendmentT:
+) -> AmendmentT:
     """Build an amending operation or governance change from the fields that its author names.
 
     It builds on the last amendment of the same record among the ``earlier`` ones of its transaction or proposal.

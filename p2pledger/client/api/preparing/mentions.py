@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, TypeAlias
+from typing import Any
 
 from p2pledger.client.api.generated.signers import SIGNER_FIELDS
 from p2pledger.client.api.preparing.references import has_account, lookup_plan
@@ -18,9 +18,9 @@ from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.schema.fields import Account, Field
 from p2pledger.primitives.schema.schemas import ListOf, Record, Row
 
-PlainCall: TypeAlias = Sequence[tuple[str, Mapping[str, Any]]]
+type PlainCall = Sequence[tuple[str, Mapping[str, Any]]]
 """The names and normalised fields of one transaction's operations."""
-_Scanner: TypeAlias = Callable[[Any, list[str]], None]
+type _Scanner = Callable[[Any, list[str]], None]
 
 
 class Mentions:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from p2pledger.client.api.preparing.field_values import in_calendar_order
 from p2pledger.client.api.preparing.places import fetch_place_of_trade, require_one_place
@@ -29,13 +29,14 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import TaskLine
     from p2pledger.primitives.schema.schemas import Operation
 
-_Parsed = TypeVar("_Parsed", bound="Operation | None")
 _PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
 WITH_MARKET_DEFAULTS: Final = ("instruct", "commit_units", "reserve_units")
 """The operations that ``SideDefaults`` completes."""
 
 
-def parse_with_defaults(name: str, fields: Mapping[str, Any], parse: Callable[[Mapping[str, Any]], _Parsed]) -> _Parsed:
+def parse_with_defaults[Parsed: Operation | None](
+    name: str, fields: Mapping[str, Any], parse: Callable[[Mapping[str, Any]], Parsed]
+) -> Parsed:
     """Parse an operation. By default an instruction is a party's, has no tolerance, and has only the legs given."""
     if name != "instruct":
         return parse(fields)
@@ -45,7 +46,7 @@ def parse_with_defaults(name: str, fields: Mapping[str, Any], parse: Callable[[M
     side = cast("Instruct", operation)
     if not side.legs:
         raise InvalidInput("the instruction has no legs", hint="Give its legs, or the leg count", code="usage")
-    return cast(_Parsed, replace(side, leg_count=len(side.legs)))
+    return cast(Parsed, replace(side, leg_count=len(side.legs)))
 
 
 @dataclass

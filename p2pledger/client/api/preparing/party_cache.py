@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.names import (
@@ -43,7 +43,6 @@ from p2pledger.primitives.schema.schemas import reader_of
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.directory import DirectoryLine
 
-_T = TypeVar("_T")
 _FEW_PARTIES: Final = 64
 """Fewer parties than this fit one small response."""
 PARTIES_PER_NAME: Final = 10
@@ -184,7 +183,7 @@ class DisplayNames(Names):
         return Names.parties_at(self, prefix)
 
 
-async def run_with_display(client: Client, names: Names, work: Callable[[], Awaitable[_T]]) -> _T:
+async def run_with_display[T](client: Client, names: Names, work: Callable[[], Awaitable[T]]) -> T:
     """Repeat ``work``, which must only read, until ``names`` has every account that its result or error displays."""
     if not isinstance(names, DisplayNames):
         return await work()

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.api.preparing.amendments import fetch_all_terms
 from p2pledger.client.api.preparing.names import rows_of_kind
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.primitives.schema.schemas import Operation
 
-_Dated: TypeAlias = AnnounceAction | AnnounceReorganisation | CallVote | AgreeRepoTerms
+_Dated = AnnounceAction | AnnounceReorganisation | CallVote | AgreeRepoTerms
 _INSTRUMENT_BYTES: Final = 12
 _UTC_CALENDARS: Final = ("NC", "MF")
 """The standard calendars of ACTUS, which have no time zone."""

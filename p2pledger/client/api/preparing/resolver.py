@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import field, replace
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -40,7 +40,6 @@ from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import PartyAnswer
 
-_T = TypeVar("_T")
 _MAX_CACHED: Final = 65_536
 _MANY_NAMES: Final = 512
 """More possible names than this get a thorough lookup, which may read a small directory instead."""
@@ -209,14 +208,14 @@ class Resolver:
                     found[account] = local_signing_keys(reply, self.keypairs, "")
         return found
 
-    async def run(
+    async def run[T](
         self,
-        work: Callable[[Names], Awaitable[_T]],
+        work: Callable[[Names], Awaitable[T]],
         texts: Iterable[str] = (),
         *,
         to_sign: bool = False,
         known: PartialNames | None = None,
-    ) -> _T:
+    ) -> T:
         """Run ``work`` with the names that it needs. It may be run more than once. ``texts`` are looked up in advance.
 
         With ``to_sign`` it waits for a current node rather than take a party's name from a stale one. ``known`` is

@@ -129,7 +129,7 @@ class SideTable:
             assets = values[_ASSET_OF[name]] if name in _ASSET_OF else [b""] * len(rows)
             parsed: list[Any] = []
             try:
-                parsed.extend(map(parsers[name], self._cells[name][rows.start : rows.stop], assets))
+                parsed.extend(map(parsers[name], self._cells[name][rows.start : rows.stop], assets, strict=False))
             except InvalidInput as error:
                 error.where = f"row {rows[len(parsed)] + 1}, {name}"
                 raise

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from p2pledger.client.api.preparing.field_values import normalise_value
 from p2pledger.primitives.errors import InvalidInput
 
-Cell: TypeAlias = str | bytes | bool
+type Cell = str | bytes | bool
 """A value as the parser takes it. A missing one is ""."""
-CellInput: TypeAlias = str | bytes | int | bool | Decimal | date | None
+type CellInput = str | bytes | int | bool | Decimal | date | None
 
 
 class DataFrame(Protocol):
@@ -26,7 +26,7 @@ class DataFrame(Protocol):
     def __getitem__(self, name: Any, /) -> Any: ...
 
 
-Table: TypeAlias = Mapping[str, Iterable[Any]] | Iterable[Mapping[str, Any]] | DataFrame
+type Table = Mapping[str, Iterable[Any]] | Iterable[Mapping[str, Any]] | DataFrame
 _HINT: Final = "Give a dict of columns, a list of dicts, or a DataFrame"
 _MISSING_TYPES: Final = ("NoneType", "NAType", "NaTType")
 

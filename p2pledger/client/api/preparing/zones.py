@@ -93,7 +93,7 @@ def load_zone(name: str) -> ZoneInfo:
     requested = name.strip()
     try:
         return ZoneInfo(requested)
-    except (OSError, ValueError, LookupError):  # No such file, a folder, a path that leaves the database.
+    except OSError, ValueError, LookupError:  # No such file, a folder, a path that leaves the database.
         known = available_timezones()
     if not known:
         raise InvalidInput(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -21,15 +21,12 @@ from p2pledger.primitives.responses.cap_table import (
     Vesting,
 )
 
-_T = TypeVar("_T")
-_Dated = TypeVar("_Dated", Grants, Records)
-
 MAX_CHAIN_LENGTH: Final = 500
 _MAX_ATTEMPTS: Final = 3
 
 
 class ViewSource(Protocol):
-    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]: ...
+    async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,11 +64,11 @@ async def fetch_records(source: ViewSource, company: bytes, day: int = 0) -> Vie
     return await _fetch_sorted_by_date(source, Records, "cap_table_records", company, day)
 
 
-async def _fetch_sorted_by_date(
-    source: ViewSource, kind: type[_Dated], name: str, company: bytes, day: int
-) -> Viewed[_Dated]:
+async def _fetch_sorted_by_date[Dated: (Grants, Records)](
+    source: ViewSource, kind: type[Dated], name: str, company: bytes, day: int
+) -> Viewed[Dated]:
     """Read all pages of a view for one day, and sort their lines."""
-    page: Viewed[_Dated] = await source.view(kind, name, company, day, b"")
+    page: Viewed[Dated] = await source.view(kind, name, company, day, b"")
     lines = [*page.statement.lines]
     while page.statement.next:
         page = await source.view(kind, name, company, page.statement.day, page.statement.next)

@@ -16,7 +16,7 @@ from copy import copy
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 import trio
@@ -65,8 +65,6 @@ _CLOSED_PORT_HINT: Final = "Open its port, or wait: an index that is behind does
 TOO_FEW_INDEXES: Final = "too_few_indexes"
 _STATE_QUERIES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
 """The state queries that an index can answer for earlier heights."""
-_T = TypeVar("_T")
-_IndexT = TypeVar("_IndexT", bound="IndexClient")
 
 
 class IndexClient(Queries):
@@ -190,7 +188,7 @@ class Earlier(IndexClient):
             return await super().query("at", self.of.height, kind, arguments)
         return await super().query(kind, *arguments)
 
-    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+    async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]:
         """Like ``Queries.view``, with the block's time. A retired record comes from the last state that had it."""
         found = await super().view(kind, name, *arguments)
         return replace(
@@ -325,7 +323,7 @@ async def connect_index(client: Connection, *, max_wait_s: float = 0.0) -> Index
     return await open_index(client, IndexClient, max_wait_s)
 
 
-async def open_index(client: Connection, kind: type[_IndexT], max_wait_s: float = 0.0) -> _IndexT:
+async def open_index[IndexT: IndexClient](client: Connection, kind: type[IndexT], max_wait_s: float = 0.0) -> IndexT:
     """Open a session with an index as ``connect_index`` does, but as an instance of the given class."""
     until_s, witnesses = trio.current_time() + max_wait_s, _witnesses_of(client)
     while True:
@@ -358,7 +356,7 @@ def _is_trusted(client: Connection, endpoint: Endpoint) -> bool:
     return witnesses is None or endpoint.node_key is None or witnesses.trusts(endpoint.node_key)
 
 
-async def find_index(client: Connection, kind: type[_IndexT], max_wait_s: float = 0.0) -> _IndexT:
+async def find_index[IndexT: IndexClient](client: Connection, kind: type[IndexT], max_wait_s: float = 0.0) -> IndexT:
     """Open a session with the first index that is current. Nobody confirms its answers: ``open_index`` adds that."""
     began_s, refused_s, away_s = trio.current_time(), None, 0.0
     while True:
@@ -412,9 +410,9 @@ async def find_index(client: Connection, kind: type[_IndexT], max_wait_s: float 
         await trio.sleep(_STALE_PAUSE_S if stale else _PAUSE_S)
 
 
-async def _connect_index_at(
-    client: Connection, kind: type[_IndexT], endpoint: Endpoint, *, may_be_stale: bool = False
-) -> _IndexT:
+async def _connect_index_at[IndexT: IndexClient](
+    client: Connection, kind: type[IndexT], endpoint: Endpoint, *, may_be_stale: bool = False
+) -> IndexT:
     node = await client.open_secondary(Queries, endpoint)
     try:
         with trio.move_on_after(2 * SILENCE_TIMEOUT_S) as waiting:

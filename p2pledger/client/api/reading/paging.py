@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from p2pledger.client.api.views.base import Viewed
 
-_Page = TypeVar("_Page")
 
-
-async def fetch_all_pages(
-    query: Callable[..., Awaitable[Viewed[_Page]]], *, key: Callable[[Any], Any] | None = None
-) -> Viewed[_Page]:
+async def fetch_all_pages[Page](
+    query: Callable[..., Awaitable[Viewed[Page]]], *, key: Callable[[Any], Any] | None = None
+) -> Viewed[Page]:
     """Fetch all pages of a view, and return one response with all their lines, sorted by ``key`` if given.
 
     ``query`` fetches one page, and takes the cursor as ``after``. The other fields are those of the last page.
@@ -25,5 +23,5 @@ async def fetch_all_pages(
         page = await query(after=page.statement.next)
         lines += page.statement.lines
     statement = replace(page.statement, lines=tuple(sorted(lines, key=key) if key else lines))
-    whole: Viewed[_Page] = replace(page, statement=statement)
+    whole: Viewed[Page] = replace(page, statement=statement)
     return whole

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -27,7 +27,6 @@ from p2pledger.primitives.responses.history import (
 from p2pledger.primitives.responses.identifiers import IdentifierLine, Identifiers
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled
 
-_T = TypeVar("_T")
 INDEX_TIMEOUT_S: Final = 15.0
 """How long to wait for an index that is starting, or has not reached the last retirement."""
 _PAUSE_S: Final = 0.1
@@ -72,9 +71,9 @@ async def open_history(client: Queries, height: int) -> AsyncIterator[Earlier]:
         yield past
 
 
-async def fetch_retired_view(
-    client: Queries, refusal: RequestFailed, kind: type[_T], name: str, arguments: tuple[Value, ...]
-) -> Viewed[_T]:
+async def fetch_retired_view[T](
+    client: Queries, refusal: RequestFailed, kind: type[T], name: str, arguments: tuple[Value, ...]
+) -> Viewed[T]:
     """Ask an index for the view of a record that the client's node does not have.
 
     Raises the node's ``refusal`` if no index can be asked, or if none has the record.

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import trio
 from trio.lowlevel import current_task
@@ -38,10 +38,7 @@ from p2pledger.primitives.responses.queries import (
     ViewAnswer,
 )
 
-_ReplyT = TypeVar("_ReplyT", bound=Reply)
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
-ReadRequest: TypeAlias = tuple[str, tuple[Value, ...]]
+type ReadRequest = tuple[str, tuple[Value, ...]]
 """The kind and the arguments of a query."""
 _BUSY_PAUSE_S: Final = 0.02
 MAX_MERGED_ITEMS: Final = 256
@@ -58,12 +55,12 @@ class _SharedAnswer:
         self._reply: Reply | None = None
         self._viewed: Viewed[Any] | None = None
 
-    def reply(self, kind: type[_ReplyT], name: str) -> _ReplyT:
+    def reply[ReplyT: Reply](self, kind: type[ReplyT], name: str) -> ReplyT:
         if not isinstance(reply := self._reply, kind):
             reply = self._reply = decode_reply(kind, name, self.result)
         return reply
 
-    def viewed(self, kind: type[_Result]) -> Viewed[_Result]:
+    def viewed[Result](self, kind: type[Result]) -> Viewed[Result]:
         if self._viewed is None or type(self._viewed.statement) is not kind:
             self._viewed = to_viewed(kind, self.reply(ViewAnswer, "view"))
         return self._viewed
@@ -101,7 +98,9 @@ class SharedReads(Queries, ReadBarriers):
         self._read_groups: dict[trio.lowlevel.Task, ReadGroup] = {}
         self._mergers: dict[object, Batcher[Any, Any]] = {}
 
-    async def read_shared(self, kind: type[_ReplyT], queries: Sequence[ReadRequest]) -> list[_ReplyT | RequestFailed]:
+    async def read_shared[ReplyT: Reply](
+        self, kind: type[ReplyT], queries: Sequence[ReadRequest]
+    ) -> list[ReplyT | RequestFailed]:
         """Return the reply or the refusal of each query.
 
         No answer is older than the start of this call, or than its ``ReadGroup``.
@@ -116,7 +115,7 @@ class SharedReads(Queries, ReadBarriers):
             for each, (name, _) in zip(answers, queries, strict=True)
         ]
 
-    async def _read_view(self, kind: type[_Result], name: str, arguments: tuple[Value, ...]) -> Viewed[_Result]:
+    async def _read_view[Result](self, kind: type[Result], name: str, arguments: tuple[Value, ...]) -> Viewed[Result]:
         """A group reads and decodes each view once."""
         if (group := self._read_groups.get(current_task())) is None:
             return await super()._read_view(kind, name, arguments)
@@ -161,9 +160,9 @@ class SharedReads(Queries, ReadBarriers):
         finally:
             group.in_flight.pop(key).set()
 
-    async def read_merged(
-        self, fetch: Callable[[Queries, Sequence[_Item]], Awaitable[Sequence[_Result]]], items: Sequence[_Item]
-    ) -> Sequence[_Result]:
+    async def read_merged[Item, Result](
+        self, fetch: Callable[[Queries, Sequence[Item]], Awaitable[Sequence[Result]]], items: Sequence[Item]
+    ) -> Sequence[Result]:
         """Return ``fetch(self, items)``, which has a result for each item. Concurrent calls merge their items.
 
         If the merged read fails or is stale, each caller reads alone, and so gets only its own error.
@@ -181,7 +180,7 @@ class SharedReads(Queries, ReadBarriers):
                 return results
         return [None] * len(items)
 
-    async def _shared_reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
+    async def _shared_reply[ReplyT: Reply](self, kind: type[ReplyT], name: str, *arguments: Value) -> ReplyT:
         [reply] = await self.read_shared(kind, [(name, arguments)])
         if isinstance(reply, RequestFailed):
             raise reply

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Mapp
 from contextlib import aclosing
 from dataclasses import astuple, field, replace
 from itertools import filterfalse
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -27,7 +27,7 @@ _REASONS_WITHOUT_RECEIPT: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.
 """Receipt codes that do not show whether the transaction was executed in another block."""
 _MAX_LOOKUPS: Final = 4_096
 _INDEX_TIMEOUT_S: Final = 5.0
-_Receipt: TypeAlias = tuple[bytes, int, int, int]
+type _Receipt = tuple[bytes, int, int, int]
 """Identifier, code, operation and ``valid_until`` of a transaction."""
 
 
@@ -76,7 +76,7 @@ class OutcomeSearch:
             scan = self._scan
             try:
                 return await self._continue_scan(scan, identifier, valid_until)
-            except (RequestFailed, ConnectionLost):
+            except RequestFailed, ConnectionLost:
                 scan.final_height = 0  # The next attempt may reach an index that has what this node has pruned.
                 scan.times_ms.clear()
                 raise
@@ -180,7 +180,7 @@ async def outcomes_from_index(client: Queries, wanted: Collection[bytes]) -> tup
         try:
             await client.index_port()
             index = await connect_index(client)
-        except (RequestFailed, CannotConnect, NodeRefused):
+        except RequestFailed, CannotConnect, NodeRefused:
             return 0, {}
         try:
             for start in range(0, len(ids), _MAX_LOOKUPS):
@@ -190,7 +190,7 @@ async def outcomes_from_index(client: Queries, wanted: Collection[bytes]) -> tup
                 for identifier, line in zip(part, answer.lines, strict=True):
                     if line is not None and line.code not in _REASONS_WITHOUT_RECEIPT:
                         found[identifier] = Outcome(identifier, *astuple(line))
-        except (RequestFailed, ConnectionLost):  # The blocks still tell.
+        except RequestFailed, ConnectionLost:  # The blocks still tell.
             return 0, found
         finally:
             index.end_node_session()
@@ -224,7 +224,7 @@ async def outcomes_in_block(client: Queries, height: int, wanted: Collection[byt
 
 async def _receipts_from_batches(
     client: Queries, block: Block, codes: bytes, wanted: Collection[bytes]
-) -> AsyncGenerator[_Receipt, None]:
+) -> AsyncGenerator[_Receipt]:
     """Return the receipts of the wanted transactions by searching a block's batches."""
     at = 0
     for digest in block.digests:
@@ -242,7 +242,7 @@ async def _receipts_from_batches(
         at += columns.count
 
 
-async def _receipts_by_id(client: Queries, height: int, wanted: Sequence[bytes]) -> AsyncGenerator[_Receipt, None]:
+async def _receipts_by_id(client: Queries, height: int, wanted: Sequence[bytes]) -> AsyncGenerator[_Receipt]:
     """Like ``_receipts_from_batches``, but let the node find the transactions by their identifiers."""
     for start in range(0, len(wanted), _MAX_LOOKUPS):
         first = 0

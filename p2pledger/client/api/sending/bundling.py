@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.primitives.chain.transactions import Transaction, sign_bundle
 from p2pledger.primitives.keys import Keypair
 
-Unsigned: TypeAlias = tuple[Transaction, Sequence[Keypair]]
+type Unsigned = tuple[Transaction, Sequence[Keypair]]
 
 BUNDLE_SIZE: Final = 32
 """Twice as many would save less in signing than the longer paths cost to send and store."""

@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from math import inf
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import trio
 
@@ -39,7 +39,6 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import TRIAL_REASONS, Reason
 from p2pledger.primitives.responses.queries import BlockAnswer, LookupAnswer, Reply, TransactionsAnswer
 
-_ReplyT = TypeVar("_ReplyT", bound=Reply)
 MAX_WAIT_S: Final = 10.0
 """How long a node may keep a transaction without an outcome, before the client tries another."""
 _RESUBMIT_PAUSE_S: Final = 0.05
@@ -191,7 +190,9 @@ class ConfirmedOutcomes:
                 if not (first := page.next):
                     break
 
-    async def _read(self, kind: type[_ReplyT], name: str, arguments: tuple[Value, ...], height: int) -> _ReplyT:
+    async def _read[ReplyT: Reply](
+        self, kind: type[ReplyT], name: str, arguments: tuple[Value, ...], height: int
+    ) -> ReplyT:
         """Return a confirmed answer from validators that have this height. A receipt is final, so it may be stale."""
         answer, mark = await self._witnesses.read(name, arguments, height)
         if answer.code:

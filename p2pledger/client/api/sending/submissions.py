@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 import trio
 
@@ -41,7 +41,6 @@ if TYPE_CHECKING:  # A client of a development cluster needs neither.
     from p2pledger.engine.rpc.witnesses import Trust
 
 
-_T = TypeVar("_T")
 MAX_SUBMITTED: Final = 4_096
 """The maximum number of transactions in one submission."""
 TURNS_TO_SEND: Final = 3
@@ -75,7 +74,7 @@ class Submission:
     retry_after_ms: int
 
 
-class _Stream(ABC, Generic[_T]):
+class _Stream[T](ABC):
     """A stream of a node's reports, in order of arrival. It ends with ConnectionLost.
 
     A reader that falls 4,096 messages behind loses the rest, and gets P2PLedgerError ``settlements_overflow``.
@@ -83,10 +82,10 @@ class _Stream(ABC, Generic[_T]):
 
     def __init__(self, client: Submissions) -> None:
         self._client = client
-        self._send, self._receive = trio.open_memory_channel[tuple[_T, ...] | Settled](_MAX_BACKLOG)
+        self._send, self._receive = trio.open_memory_channel[tuple[T, ...] | Settled](_MAX_BACKLOG)
         self._overflowed = False
 
-    def put(self, reported: tuple[_T, ...] | Settled) -> None:
+    def put(self, reported: tuple[T, ...] | Settled) -> None:
         try:
             self._send.send_nowait(reported)
         except trio.WouldBlock:
@@ -108,19 +107,19 @@ class _Stream(ABC, Generic[_T]):
         return self
 
     @abstractmethod
-    def _split_message(self, message: Settled) -> tuple[_T, ...]:
+    def _split_message(self, message: Settled) -> tuple[T, ...]:
         """Split a message into one item for each transaction."""
 
-    async def __anext__(self) -> tuple[_T, ...]:
+    async def __anext__(self) -> tuple[T, ...]:
         reported = await self.next_raw_message()
         return self._split_message(reported) if isinstance(reported, Settled) else reported
 
-    async def page(self) -> list[tuple[_T, ...]]:
+    async def page(self) -> list[tuple[T, ...]]:
         """Return the next message in a list, as the streams of a ``Ledger`` do. It is empty after ``close``."""
         reported = await anext(self, None)
         return [] if reported is None else [reported]
 
-    async def next_raw_message(self) -> tuple[_T, ...] | Settled:
+    async def next_raw_message(self) -> tuple[T, ...] | Settled:
         """Return the next message undecoded, with its outcomes in columns. It is faster for large volumes."""
         self._client.check_loop()
         try:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.primitives.codec import Value
@@ -12,11 +10,9 @@ from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 from p2pledger.primitives.text.display import html_of
 
-_T = TypeVar("_T")
-
 
 @dataclass(frozen=True, slots=True)
-class Viewed(Generic[_T]):
+class Viewed[T]:
     """A view's response for the state after the block of ``height``, with that state's root.
 
     ``time_ms`` is the block's time if an earlier state was requested.
@@ -24,14 +20,14 @@ class Viewed(Generic[_T]):
 
     height: int
     state_root: bytes
-    statement: _T
+    statement: T
     time_ms: int = 0
 
     def _repr_html_(self) -> str:
         return f"{html_of(self.statement)}<p>at height {self.height:,}</p>"
 
 
-def to_viewed(kind: type[_T], answer: ViewAnswer) -> Viewed[_T]:
+def to_viewed[T](kind: type[T], answer: ViewAnswer) -> Viewed[T]:
     """Decode the answer to a view as ``kind``. Raises PeerFault."""
     return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
 
@@ -40,7 +36,7 @@ class Views(NodeQueries):
     """The base of each subject's views. ``make generate`` adds the methods of its subclasses to ``Queries``."""
 
     @checks_arguments
-    async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
+    async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]:
         """Return the response of the view ``name``, decoded as ``kind``. Raises RequestFailed with the node's code.
 
         A node computes one view at a time for each client, so concurrent calls wait for each other.
@@ -48,7 +44,7 @@ class Views(NodeQueries):
         self.check_loop()
         return await self._read_view(kind, name, arguments)
 
-    async def _read_view(self, kind: type[_T], name: str, arguments: tuple[Value, ...]) -> Viewed[_T]:
+    async def _read_view[T](self, kind: type[T], name: str, arguments: tuple[Value, ...]) -> Viewed[T]:
         return to_viewed(kind, await self._view_answer(name, arguments))
 
     async def _view_answer(self, name: str, arguments: tuple[Value, ...]) -> ViewAnswer:

@@ -24,7 +24,7 @@ class CreditViews(Views):
             count = len(accounts)
             columns = b"".join(accounts), b"".join(assets), struct.pack(f">{count}Q", *amounts)
             fits = {len(venue), *map(len, accounts)} == {32} and set(map(len, assets)) == {16} and len(assets) == count
-        except (TypeError, struct.error):
+        except TypeError, struct.error:
             fits = False
         if not fits or count > MAX_CHECKS:
             raise RequestFailed(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -35,14 +35,13 @@ from p2pledger.primitives.responses.views import (
 )
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 
-_T = TypeVar("_T")
 _TRUNCATED_VIEWS: Final = ("actions", "breaks", "contracts", "income")
 """The views that cut their list off after ``_TRUNCATION_LIMIT`` lines, instead of refusing a long one."""
 _TRUNCATION_LIMIT: Final = 1_000
 
 
 class JoinedViews(Views):
-    async def _fetch_whole_view(self, kind: type[_T], page: type[Any], name: str, *arguments: Value) -> Viewed[_T]:
+    async def _fetch_whole_view[T](self, kind: type[T], page: type[Any], name: str, *arguments: Value) -> Viewed[T]:
         """Return a view's whole list, from one reply if it fits and else from all pages.
 
         The height is that of the last page.

@@ -34,7 +34,7 @@ ENGINE row 1 = ``[1, [[slot, difficulty (32)], ...]]``, as under pow; difficulti
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable, read_row
@@ -55,7 +55,7 @@ _WINDOW_KEY: Final = engine_key(1)
 _MODIFIERS_KEY: Final = engine_key(2)
 _U256_MAX: Final = (1 << 256) - 1
 _PAGE_ROWS: Final = 1_000
-_Window: TypeAlias = tuple[tuple[int, int], ...]
+type _Window = tuple[tuple[int, int], ...]
 
 
 def kernel_hash(modifier: bytes, stake_id: bytes, slot: int) -> bytes:

@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import unquote
 from wsgiref.handlers import format_date_time
 
@@ -74,7 +74,7 @@ class Reply(NamedTuple):
         await send({"type": "http.response.body", "body": self.body})
 
 
-Refuse: TypeAlias = Callable[[P2PLedgerError], Reply]
+type Refuse = Callable[[P2PLedgerError], Reply]
 """Formats the server's own refusals: ``bad_request``, ``headers_too_large`` and ``busy``."""
 
 
@@ -425,6 +425,6 @@ class _Connection:
                 for start in range(0, len(data), _WRITE_BYTES):
                     with trio.fail_after(STALLED_S):
                         await (self.tls or self._stream).send_all(data[start : start + _WRITE_BYTES])
-        except (trio.BrokenResourceError, trio.TooSlowError):
+        except trio.BrokenResourceError, trio.TooSlowError:
             await self._abandon()
         self.held_bytes -= len(data)

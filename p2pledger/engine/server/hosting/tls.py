@@ -63,7 +63,7 @@ class ServerTls(ssl.SSLContext):
 
         try:
             return has_root(load_der_x509_certificate(stream.getpeercert(binary_form=True) or b""), trusted)
-        except (ValueError, trio.NeedHandshakeError):
+        except ValueError, trio.NeedHandshakeError:
             return False
 
 

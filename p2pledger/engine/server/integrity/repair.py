@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 from p2pledger import core
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
@@ -50,8 +50,7 @@ from p2pledger.primitives.keys import verify
 from p2pledger.primitives.responses.queries import BatchAnswer, BlockAnswer
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
 
-_T = TypeVar("_T")
-_QueryPeer: TypeAlias = Callable[..., tuple[Value, ...]]
+type _QueryPeer = Callable[..., tuple[Value, ...]]
 _MAX_UNPROVED_BLOCKS: Final = 1_024
 """The most blocks of a peer that are searched for a finalisation."""
 _MAX_CAUSES: Final = 8
@@ -80,7 +79,7 @@ class NoGoodCopy(P2PLedgerError):
     code = "no_good_copy"
 
 
-def _read_if_intact(read: Callable[[], _T]) -> _T | None:
+def _read_if_intact[T](read: Callable[[], T]) -> T | None:
     """Return the read's result; None if its rows are damaged or contradict the chain.
 
     Damaged pages raise, since no row can be written there.
@@ -135,13 +134,13 @@ class Repairer:
         self.changes = 0
         """The number of rows and files written or dropped."""
 
-    def _fetch_from_any_peer(self, what: str, fetch: Callable[[_QueryPeer], _T]) -> _T:
+    def _fetch_from_any_peer[T](self, what: str, fetch: Callable[[_QueryPeer], T]) -> T:
         """Run ``fetch`` against each peer in turn, and return the first success. Raises NoGoodCopy if all fail."""
         causes = []
         for name in self._peers.names():
             try:
                 return fetch(partial(self._peers.query, name))
-            except (NodeStopped, SnapshotFailed):
+            except NodeStopped, SnapshotFailed:
                 raise  # The own disk has failed.
             except P2PLedgerError as error:
                 if isinstance(error, PeerFault):
@@ -413,7 +412,7 @@ class Repairer:
                     snapshot = snapshots.check(snapshots.path_of(height), self._pause)
                     for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
                         self._pause()
-                except (DamagedStore, PeerFault):
+                except DamagedStore, PeerFault:
                     continue
                 if store.final_id(height) is None:
                     with suppress(NoGoodCopy):

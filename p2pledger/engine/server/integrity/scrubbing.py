@@ -20,7 +20,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import asdict, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 
@@ -68,7 +68,7 @@ _MAX_SLEEP_S: Final = 30.0
 _MAX_FINDINGS: Final = 64
 _MAX_REPORTS: Final = 256
 DAMAGE_KINDS: Final = ("file", "block", "batch", "turn", "snapshot")
-_Item: TypeAlias = tuple[str, int | bytes]
+type _Item = tuple[str, int | bytes]
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ class Progress:
             findings = tuple(map(_parse_damage, found["findings"][:_MAX_FINDINGS]))
             numbers = _require_non_negative(found["next_height"]), _require_non_negative(found["passed_s"])
             return cls(*numbers, findings, _require_non_negative(found.get("repaired", 0)))
-        except (OSError, ValueError, TypeError, KeyError, P2PLedgerError):
+        except OSError, ValueError, TypeError, KeyError, P2PLedgerError:
             return cls()
 
 

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
-_T = TypeVar("_T")
 _UNPACED_S: Final = 0.02
 """Processor time that a job may use before its first pause. Small jobs never pause."""
 _SLICE_S: Final = 0.001
@@ -41,7 +40,7 @@ class Pacer:
             self._accounted_cpu_s += used_s
 
 
-def iterate_with_pauses(items: Iterable[_T], pause: Callable[[], None]) -> Iterator[_T]:
+def iterate_with_pauses[T](items: Iterable[T], pause: Callable[[], None]) -> Iterator[T]:
     for item in items:
         yield item
         pause()

@@ -10,9 +10,8 @@ import threading
 import time
 from collections.abc import Callable
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
-_T = TypeVar("_T")
 _UNPAUSED_S: Final = 0.005
 """The processor time that a query may use before its first pause."""
 _POLL_S: Final = 0.002
@@ -34,7 +33,7 @@ class QueryGate:
         self._query = _RunningQuery()
         self._turn = threading.Lock()
 
-    def run(self, query: Callable[[], _T]) -> _T:
+    def run[T](self, query: Callable[[], T]) -> T:
         """Answer a query in the calling thread, which must be reserved for queries."""
         self._query.runs_until_s = time.perf_counter() + _UNPAUSED_S
         self._query.began_cpu_s = time.thread_time()

@@ -120,5 +120,5 @@ def last_message(path: Path) -> str:
             file.seek(max(0, path.stat().st_size - 65_536))
             line = parse_json(file.read().splitlines()[-1])
         return ": ".join(line[name] for name in ("event", "sentence") if name in line)
-    except (OSError, ValueError, IndexError, TypeError):
+    except OSError, ValueError, IndexError, TypeError:
         return ""

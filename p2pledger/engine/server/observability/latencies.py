@@ -7,14 +7,12 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable
 from time import perf_counter
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from p2pledger.engine.rpc.health import StageLatency
 from p2pledger.engine.server.observability.monitoring import Metrics
 from p2pledger.primitives.keys import Keypair
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 _BOUNDS_S: Final = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30)
 _RECENT_SAMPLES: Final = 512
 _RECENT_S: Final = 300.0
@@ -35,10 +33,10 @@ class Histogram:
             self._sum_s += duration_s
             self._recent.append((perf_counter(), duration_s))
 
-    def timed(self, work: Callable[_P, _T]) -> Callable[_P, _T]:
+    def timed[**P, T](self, work: Callable[P, T]) -> Callable[P, T]:
         """Return a function that runs ``work`` and records its duration, even if it fails."""
 
-        def run(*arguments: _P.args, **keywords: _P.kwargs) -> _T:
+        def run(*arguments: P.args, **keywords: P.kwargs) -> T:
             began_s = perf_counter()
             try:
                 return work(*arguments, **keywords)

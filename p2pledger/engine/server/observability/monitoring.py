@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import field
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -28,7 +28,7 @@ _LEDGER_TIMEOUT_S: Final = 2.5
 _CHECK_TIMEOUT_S: Final = 3.0
 _FAULTY_STATES: Final = frozenset({"blocked", "degraded"})
 
-Labels: TypeAlias = tuple[tuple[str, str], ...]
+type Labels = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block
@@ -30,7 +30,6 @@ _SLOT: Final = struct.Struct(f">B7s{3 + _MAX_BATCHES_PER_BLOCK}Q")
 _SLOT_COUNT: Final = 131_072
 _MAX_PENDING_TIMINGS: Final = 4_096
 """The most timings kept for blocks that are not final. The oldest are dropped, and their steps are not shown."""
-_V = TypeVar("_V")
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +82,7 @@ class TimingsWriter:
                 os.close(file)
 
 
-def _put_if_new(pending: BoundedMap[Hashable, _V], key: Hashable, value: _V) -> None:
+def _put_if_new[V](pending: BoundedMap[Hashable, V], key: Hashable, value: V) -> None:
     if key not in pending:
         pending.put(key, value)
 
@@ -93,7 +92,7 @@ def read_timing(directory: Path, height: int, block: bytes) -> Timing:
     try:
         with (directory / TIMINGS_FILE).open("rb", buffering=0) as file:
             slot = _SLOT.unpack(os.pread(file.fileno(), _SLOT.size, height % _SLOT_COUNT * _SLOT.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return Timing()
     version, named, accepted_ms, notarised_ms, final_ms, *batches_ms = slot
     if version != _FORMAT or not block.startswith(named):

@@ -61,7 +61,7 @@ def undoing_failed_rebuild(states: StateStore) -> Iterator[None]:
     """Delete a newly rebuilt state if the disk fails a step of the start. An earlier release may need the space."""
     try:
         yield
-    except (StorageFailed, SnapshotFailed, OSError):
+    except StorageFailed, SnapshotFailed, OSError:
         if states.is_rebuilt:
             with suppress(OSError):
                 states.remove_pages()

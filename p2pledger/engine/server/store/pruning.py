@@ -216,7 +216,7 @@ class Pruner:
 def _indexed_height(config: ServerConfig, genesis: Genesis, application: Application[Any]) -> int:
     try:
         return application.indexed_height(config.directory, genesis.network_id)
-    except (StorageFailed, DamagedStore):
+    except StorageFailed, DamagedStore:
         return 0
 
 

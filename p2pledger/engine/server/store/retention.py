@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 import trio
 
@@ -23,7 +23,6 @@ from p2pledger.primitives.bounded_map import BoundedMap
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.codec import decode_trusted
 
-_T = TypeVar("_T")
 _MAX_OPEN_SNAPSHOTS: Final = 2
 _IDLE_S: Final = 30.0
 
@@ -46,7 +45,7 @@ class RetainingArchive(StoreArchive, Retention):
         self.validator_proofs_requested = trio.Event()
         self.report_damage: Callable[[str, int | bytes], None] = lambda kind, item: None
 
-    def _read(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T:
+    def _read[T](self, read: Callable[[], T], kind: str, item: int | bytes) -> T:
         try:
             return read()
         except (DamagedStore, StorageFailed) as error:
@@ -65,7 +64,7 @@ class RetainingArchive(StoreArchive, Retention):
             raise self._on_damage("block", height)
         return data
 
-    def _read_or_none(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T | None:
+    def _read_or_none[T](self, read: Callable[[], T], kind: str, item: int | bytes) -> T | None:
         with suppress(Damaged):
             return self._read(read, kind, item)
         return None

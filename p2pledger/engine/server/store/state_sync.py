@@ -170,7 +170,7 @@ class StateSync:
                 self._check_size(size_bytes)
                 async with self._connect(source) as client:
                     await self._install_snapshot(client, chain, height, size_bytes)
-            except (NodeStopped, SnapshotFailed):
+            except NodeStopped, SnapshotFailed:
                 raise  # The own disk has failed: another peer would not help.
             except P2PLedgerError as error:
                 self._record_failure(source, error)

@@ -18,7 +18,7 @@ from datetime import timedelta
 from itertools import cycle
 from pathlib import Path
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -35,7 +35,6 @@ from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.relay.clusters import CASH, SECURITIES, LinkedClusters, linked_clusters
 from p2pledger.services.relay.views import votes_on
 
-_T = TypeVar("_T")
 VALIDATORS: Final = 5
 """The validators of each network. With five, one may be down both before and after another is voted out."""
 _EPOCH_BLOCKS: Final = 16
@@ -244,11 +243,11 @@ class _Campaign:
                 why = worker.last_line()
                 raise TimedOut(f"the process {worker.role} ended unexpectedly", why=why, code="worker_failed")
 
-    async def _asked(self, query: Callable[[], Awaitable[_T]]) -> _T:
+    async def _asked[T](self, query: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
                 return await query()
-            except (ConnectionLost, StaleAnswer):
+            except ConnectionLost, StaleAnswer:
                 for ledger in self._linked.ledgers.values():
                     await ledger.client.reconnect()
 

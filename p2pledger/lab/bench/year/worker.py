@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Protocol
 
 from p2pledger.engine import system
 from p2pledger.engine.server.hosting.children import module_command, start_child
@@ -19,15 +19,10 @@ class _Closable(Protocol):
     def close(self) -> None: ...
 
 
-_Object = TypeVar("_Object", bound=_Closable)
-_Result = TypeVar("_Result")
-_Arguments = ParamSpec("_Arguments")
-
-
-class Worker(Generic[_Object]):
+class Worker[Object: _Closable]:
     """A handle on the worker process, which ends with ``close`` or when its parent exits."""
 
-    def __init__(self, kind: Callable[[Path], _Object], directory: Path) -> None:
+    def __init__(self, kind: Callable[[Path], Object], directory: Path) -> None:
         self._process = start_child(module_command(__name__))
         self._is_busy = False
         try:
@@ -36,17 +31,17 @@ class Worker(Generic[_Object]):
             self.close()
             raise
 
-    def call(
+    def call[**Arguments, Result](
         self,
-        method: Callable[Concatenate[_Object, _Arguments], _Result],
-        *arguments: _Arguments.args,
-        **keywords: _Arguments.kwargs,
-    ) -> _Result:
+        method: Callable[Concatenate[Object, Arguments], Result],
+        *arguments: Arguments.args,
+        **keywords: Arguments.kwargs,
+    ) -> Result:
         """Call a method in the worker process.
 
         Re-raises its P2PLedgerError, or raises ``run_failed`` if the process has ended.
         """
-        result: _Result = self._query((method, arguments, keywords))
+        result: Result = self._query((method, arguments, keywords))
         return result
 
     def _query(self, message: object) -> Any:
@@ -57,7 +52,7 @@ class Worker(Generic[_Object]):
             pickle.dump(message, self._process.stdin)
             self._process.stdin.flush()
             error, result = pickle.load(self._process.stdout)
-        except (EOFError, BrokenPipeError, pickle.UnpicklingError):
+        except EOFError, BrokenPipeError, pickle.UnpicklingError:
             why, hint = f"exit code {self._process.wait()}", "If the system killed it for its memory, lower --trades"
             raise P2PLedgerError("a process of the benchmark ended", why=why, hint=hint, code="run_failed") from None
         self._is_busy = False
@@ -89,7 +84,7 @@ def _serve() -> None:
             while True:
                 method, arguments, keywords = pickle.load(sys.stdin.buffer)
                 reply(None, method(target, *arguments, **keywords))
-    except (EOFError, BrokenPipeError, pickle.UnpicklingError):
+    except EOFError, BrokenPipeError, pickle.UnpicklingError:
         os._exit(0)  # Freeing a large state row by row would take seconds.
     except P2PLedgerError as error:
         reply({name: getattr(error, name) for name in ("code", "what", "where", "why", "hint")})

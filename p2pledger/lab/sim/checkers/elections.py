@@ -305,7 +305,7 @@ def contradiction(
     """
     try:
         one, other = (_statement(data) for data in (first, second))
-    except (ValueError, TypeError, IndexError):
+    except ValueError, TypeError, IndexError:
         return None
     if len(one) != len(other):
         return None
@@ -339,7 +339,7 @@ def contradiction(
 def _confirmed(header: Any) -> range:
     try:
         proof = msgpack.unpackb(header[13], use_list=False)
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         return range(0)
     if type(proof) is not tuple or len(proof) not in (1, 3) or type(proof[0]) is not int or pack(proof) != header[13]:
         return range(0)

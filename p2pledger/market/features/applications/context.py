@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Final, NoReturn, TypeAlias, cast
+from typing import Any, Final, NoReturn, cast
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.descending import Page
@@ -65,7 +65,7 @@ _ROLES_STEPS: Final = 3 * ROW_STEPS
 _MAX_FLAT_ITEMS: Final = 16
 _PLAIN_TYPES: Final = frozenset({Account, bool, bytes, int, str, type(None)})
 _MISSING: Final[Any] = object()
-_Entries: TypeAlias = Iterator[tuple[bytes, bytes]]
+type _Entries = Iterator[tuple[bytes, bytes]]
 _asset_id: Final = lru_cache(maxsize=256)(asset_id)
 
 

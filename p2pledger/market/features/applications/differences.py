@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -23,7 +23,7 @@ from p2pledger.primitives.applications.values import decode_value
 from p2pledger.primitives.chain.transactions import decode_scanned
 from p2pledger.primitives.market.applications import CallApplication
 
-ChangedRows: TypeAlias = dict[tuple[int, bytes], bytes | None]
+type ChangedRows = dict[tuple[int, bytes], bytes | None]
 """The rows that a block has written, by table and key. A deleted one is None."""
 _MAX_SHOWN: Final = 200
 _MAX_LISTED: Final = 8

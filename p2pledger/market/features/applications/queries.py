@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.features.applications.access import authorise_run
@@ -19,7 +19,6 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.applications import QueryValue
 
 QUERY_VIEWS: Final = "application_query", "application_query_by"
-_T = TypeVar("_T")
 
 
 class _Watched:
@@ -37,7 +36,7 @@ class _Watched:
     ) -> list[tuple[bytes, bytes]]:
         return self._read(self._state.scan, table, prefix, after, limit)
 
-    def _read(self, read: Callable[..., _T], *arguments: Any) -> _T:
+    def _read[T](self, read: Callable[..., T], *arguments: Any) -> T:
         try:
             return read(*arguments)
         except Exception as error:
@@ -45,9 +44,9 @@ class _Watched:
             raise
 
 
-def run_for_reader(
-    what: str, function: Callable[..., _T], state: Readable, block: BlockContext, *arguments: object
-) -> _T:
+def run_for_reader[T](
+    what: str, function: Callable[..., T], state: Readable, block: BlockContext, *arguments: object
+) -> T:
     """Like ``run_trial``, but raise NoView ``too_large`` for its failure, which ``what`` names.
 
     A failed read is raised too. The application may have caught it, and then has computed a wrong value.

@@ -129,7 +129,7 @@ def run(
         value = run_method(method, code.instance, context, arguments, meter if is_metered else None)
         if value is not None and result_bytes:
             data = encode_result(value, result_bytes, method, meter if is_metered else None)
-    except (KeyboardInterrupt, MemoryError, StackUnavailable):
+    except KeyboardInterrupt, MemoryError, StackUnavailable:
         raise
     except BaseException as error:
         _raise_memory_error_behind(error)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger.books import Books, Readable
@@ -17,8 +17,6 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.applications.code import find_code
 from p2pledger.primitives.applications.workers import WORKERS, NoWorker, TrialFailed, VersionName, describe_failure
 from p2pledger.primitives.errors import NodeStopped
-
-_T = TypeVar("_T")
 
 
 class Worker(NamedTuple):
@@ -46,7 +44,7 @@ def find_worker(state: Readable, network_id: bytes) -> Worker | None:
     return Worker(partial(workers.run_each, version), row.is_metered or version in workers.failed_versions)
 
 
-def run_trial(function: Callable[..., _T], state: Readable, block: BlockContext, *arguments: object) -> _T:
+def run_trial[T](function: Callable[..., T], state: Readable, block: BlockContext, *arguments: object) -> T:
     """Return ``function(state, block, *arguments)``. Raises TrialFailed if it takes too long or exhausts the memory.
 
     The function may run in another process. So it must belong to a module, only ``get`` and ``scan`` the state, and
@@ -55,7 +53,7 @@ def run_trial(function: Callable[..., _T], state: Readable, block: BlockContext,
     """
     if worker := find_worker(state, block.spec.network_id):
         try:
-            result: _T | TrialFailed = worker.run_each(function, state, [(block, *arguments)])[0]
+            result: T | TrialFailed = worker.run_each(function, state, [(block, *arguments)])[0]
         except NoWorker as error:
             raise NoAnswer("no_worker", str(error)) from None
         if isinstance(result, TrialFailed):

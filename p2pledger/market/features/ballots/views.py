@@ -107,7 +107,7 @@ def _vote_line(read: Reading, row: VoteRow) -> HoldersVote:
                 tally.decimals,
                 tally.eligible if status in ("open", "closed") else 0,
                 shown.present,
-                tuple(map(ChoiceLine, terms.choices, tally.votes)) if shows_count else (),
+                tuple(map(ChoiceLine, terms.choices, tally.votes, strict=False)) if shows_count else (),
             )
         )
     return HoldersVote(

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from itertools import islice
 from math import ceil
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow
@@ -55,8 +55,6 @@ from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.prices import price_text
 
-RowT = TypeVar("RowT", bound=PartRow)
-
 CURSOR_BYTES: Final = 48
 """The length of a cursor: an asset, and an account or a grant."""
 _PAGE_WEIGHT: Final = 2_000
@@ -91,7 +89,9 @@ def _settled_company(read: Reading, company: bytes) -> CompanyRow:
     return row
 
 
-def _by_class(books: Books, kind: type[RowT], classes: Sequence[bytes], after: bytes) -> Iterator[tuple[bytes, RowT]]:
+def _by_class[RowT: PartRow](
+    books: Books, kind: type[RowT], classes: Sequence[bytes], after: bytes
+) -> Iterator[tuple[bytes, RowT]]:
     """Yield (cursor, row) for these classes' rows. The cursor is the row's key: an asset and 32 more bytes."""
     for asset in sorted(each for each in classes if each >= after[:16]):
         for key, row in books.rows(kind, kind.prefix(asset), kind.key(after) if after else None):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
@@ -59,7 +59,6 @@ _MAX_MOVED_DAYS: Final = 31
 
 Published values are retained that much longer.
 """
-T = TypeVar("T")
 
 
 def calendar_of(books: Books, terms: Terms) -> CalendarRow:
@@ -217,7 +216,7 @@ def fixing_source(contract: Contract, *, keeps_age: bool = False) -> Published:
     return replace(published, greatest_age=published.greatest_age if keeps_age else 0, pricing_days=days)
 
 
-def fix_next(
+def fix_next[T](
     block: BlockContext,
     contract: Contract,
     state: State,

@@ -49,7 +49,7 @@ def _index_for(catalogue: Catalogue, kind: type[Row], prefix: bytes) -> Index[An
 
 def _candidates(
     catalogue: Catalogue, books: Books, block: BlockContext, follower: Follower[Any], row: Reorganisation, limit: int
-) -> Generator[tuple[bytes, bytes], None, None]:
+) -> Generator[tuple[bytes, bytes]]:
     """Yield the next encoded rows that a follower must visit. Use an index by asset if there is one, else scan all
     rows.
     """

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import takewhile
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
@@ -76,7 +76,7 @@ MAX_STEPS: Final = 1_024
 
 It applies separately to netting pay-outs, to seizures and to corporate actions.
 """
-_PutOff: TypeAlias = Callable[[Books, BlockContext, bytes, ActionRow], bool]
+type _PutOff = Callable[[Books, BlockContext, bytes, ActionRow], bool]
 
 
 def end_record_dates(books: Books, block: BlockContext) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.reorganisations import Credit
@@ -27,7 +27,7 @@ _VOLUNTARY_SKIPS: Final = frozenset(
 )
 _CANCELLING_LAST: Final = {Step.CHECK: Step.VET_ELECTIONS, Step.FUND: Step.CANCEL, Step.CANCEL: Step.PREPARE}
 
-Progress: TypeAlias = tuple[Reorganisation, int]
+type Progress = tuple[Reorganisation, int]
 """The result of one page of a step: the updated reorganisation, and the cost of the page."""
 
 

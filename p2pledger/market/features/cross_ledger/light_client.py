@@ -13,7 +13,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from functools import lru_cache
-from typing import Final, TypeVar
+from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
@@ -39,8 +39,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cross_ledger import PROOF_STEP_BYTES, TABLES_BYTES
 from p2pledger.primitives.reasons import Reason
 
-T = TypeVar("T")
-
 MAX_HEADERS: Final = 16
 MAX_SETS: Final = 16
 _REASONS: Final = {
@@ -50,7 +48,7 @@ _REASONS: Final = {
 }
 
 
-def _checked(check: Callable[[], T]) -> T:
+def _checked[T](check: Callable[[], T]) -> T:
     """Run a check of foreign bytes, and turn its PeerFault into a refusal.
 
     The refusal is raised outside the ``except`` block: a refusal whose context comes from the core would stop the node.

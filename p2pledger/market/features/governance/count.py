@@ -9,13 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import permutations
-from typing import TypeAlias
 
 from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Default, Method, SetVotingRule
 from p2pledger.primitives.market.governance import NO_CHANGE
 from p2pledger.primitives.responses.governance import ProposalStatus, VoterLine
 
-Preferences: TypeAlias = tuple[tuple[int, ...], ...]
+type Preferences = tuple[tuple[int, ...], ...]
 """``[a][b]``: the weight that prefers option a to option b."""
 
 

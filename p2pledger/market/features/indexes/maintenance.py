@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import queries
@@ -58,10 +58,10 @@ _FIRST_PAGE: Final = 16
 _PAGE: Final = 1_000
 _ALL: Final = 2**31 - 1
 
-_Changes: TypeAlias = defaultdict[Index[Any], Counter[bytes]]
-_Change: TypeAlias = tuple[bytes, bytes | None, bytes | None]
+type _Changes = defaultdict[Index[Any], Counter[bytes]]
+type _Change = tuple[bytes, bytes | None, bytes | None]
 """A changed row: its key, and its encoded values before and after a block."""
-_Cursors: TypeAlias = Mapping[Gate, bytes]
+type _Cursors = Mapping[Gate, bytes]
 """For each version gate in force, the position up to which older rows have been indexed."""
 
 

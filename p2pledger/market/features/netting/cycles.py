@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from itertools import islice
-from typing import Annotated, ClassVar, Final, TypeVar
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.parameters_in_force import KEYS
@@ -39,8 +39,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.schema.schemas import since
-
-RowT = TypeVar("RowT", bound=PartRow)
 
 STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
 """The asset flags that prevent everybody from paying the asset into a cycle."""
@@ -276,7 +274,7 @@ class Cycle:
         if time_ms:
             schedule(self.books, time_ms, DueKind.CYCLE, self.spot.reference)
 
-    def page(self, kind: type[RowT], count: int) -> list[tuple[bytes, RowT]]:
+    def page[RowT: PartRow](self, kind: type[RowT], count: int) -> list[tuple[bytes, RowT]]:
         """Return the cycle's next nets or entries after the cursor."""
         return list(islice(self.books.rows(kind, kind.prefix(self.id), self.row.cursor or None), max(1, count)))
 

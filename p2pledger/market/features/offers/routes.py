@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import pairwise
 from math import gcd
 from operator import le
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.primitives.codec import U64_MAX
@@ -28,9 +28,9 @@ MAX_STEPS: Final = 400_000
 MAX_CONVERSION_STEPS: Final = 80_000
 _IMPOSSIBLE: Final = U64_MAX + 1
 
-_Offers: TypeAlias = list[tuple[bytes, OfferRow]]
+type _Offers = list[tuple[bytes, OfferRow]]
 """The offers in one pair of assets with their identifiers, in order of price."""
-_Rooms: TypeAlias = dict[bytes, int]
+type _Rooms = dict[bytes, int]
 """The amounts that makers with trust limits can still receive."""
 
 
@@ -121,7 +121,7 @@ class RouteSearch:
         def extend(plan: Plan, start: int, missing: int, rooms: _Rooms) -> None:
             nonlocal best
             state, effort = (missing, *rooms.values()), (start, plan.cost, len(plan.fills))
-            if state in seen and all(map(le, seen[state], effort)):
+            if state in seen and all(map(le, seen[state], effort, strict=False)):
                 return  # Another branch came as far for no more.
             seen[state] = effort
             ample_lots = set()  # An offer that could deliver everything beats the dearer ones with its size of lot.

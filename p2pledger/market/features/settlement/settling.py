@@ -36,7 +36,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -122,7 +122,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.schema.schemas import Operation
 
-Attempt: TypeAlias = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
+type Attempt = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
 """Tries to settle an instruction. On failure it writes nothing, and returns the refusal."""
 
 

@@ -104,7 +104,7 @@ def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[Re
         try:
             change = change_of(row.table, row.key, before, after)
             times = _times(InstructionRow.decode(row.value)) if row.table is Table.INSTRUCTIONS else ()
-        except (AssertionError, ValueError, TypeError):  # A row of an unknown network, or of a later version.
+        except AssertionError, ValueError, TypeError:  # A row of an unknown network, or of a later version.
             change = Change(row.table.name.lower(), row.key.hex(), (FieldChange("bytes", "", row.value.hex()),))
             times = ()
         values = tuple(RetiredField(each.field, each.after) for each in change.fields)
@@ -127,7 +127,7 @@ def sides_of(found: ProvedRecord, lines: list[RetiredLine]) -> list[tuple[str, l
     try:
         rows = {row.key: InstructionRow.decode(row.value) for row in found.rows if row.table is Table.INSTRUCTIONS}
         other = next(key for key, row in rows.items() if row.pair in rows and not row.is_principal)
-    except (StopIteration, AssertionError, ValueError, TypeError):
+    except StopIteration, AssertionError, ValueError, TypeError:
         return [("", lines)]
     first, second = (
         [line for row, line in zip(found.rows, lines, strict=True) if row.key.startswith(other) == is_other]

@@ -6,9 +6,9 @@ from collections.abc import Generator, Mapping
 from contextlib import ExitStack
 from contextvars import ContextVar
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final
 
-Sealed: TypeAlias = Mapping[int, tuple[str, object]]
+type Sealed = Mapping[int, tuple[str, object]]
 """The objects that outlive a call, by identity, each with the name of a variable that leads to it."""
 _NOTHING_SEALED: Final[Sealed] = MappingProxyType({})
 

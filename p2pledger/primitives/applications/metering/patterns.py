@@ -15,13 +15,13 @@ from functools import lru_cache, partial
 from heapq import heappop, heappush
 from itertools import pairwise
 from re import _compiler, _parser  # type: ignore[attr-defined]
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from p2pledger.primitives.applications.metering.meter import Meter
 
-_Paths: TypeAlias = dict[int, int]
+type _Paths = dict[int, int]
 """The number of paths that have reached each position of the text."""
-_Part: TypeAlias = Callable[[Meter, Any, _Paths], _Paths]
+type _Part = Callable[[Meter, Any, _Paths], _Paths]
 """A part of a pattern. It charges for the paths that enter it, and returns those that leave it."""
 _PATHS_PER_STEP: Final = 16
 _PART_STEPS: Final = 6

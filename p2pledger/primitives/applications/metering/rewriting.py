@@ -21,7 +21,7 @@ import ast
 import copy
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2pledger.primitives.applications.metering.guards import guard_name
 
@@ -51,7 +51,6 @@ _OPERATORS: Final[dict[type[ast.operator], str]] = {
     ast.RShift: "rshift",
     ast.Sub: "sub",
 }
-_NodeT = TypeVar("_NodeT", bound=ast.AST)
 
 
 def add_guards(tree: ast.Module) -> None:
@@ -78,7 +77,7 @@ class _Rewriter(ast.NodeTransformer):
         self._checks: list[ast.stmt] = []
         """The guards that must precede the current statement."""
 
-    def generic_visit(self, node: _NodeT) -> _NodeT:
+    def generic_visit[NodeT: ast.AST](self, node: NodeT) -> NodeT:
         for field, value in ast.iter_fields(node):
             if field in _UNTOUCHED_FIELDS:
                 continue

@@ -10,7 +10,7 @@ from enum import StrEnum
 from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from p2pledger.engine.storage.files import read_bounded
@@ -32,7 +32,6 @@ _MIB: Final = 2**20
 _MAX_QUOTA_MIB: Final = 2**30
 _REQUEST_QUOTA_MIB: Final = 4_096
 _PASSWORD_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,7},t=\d{1,2},p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}")
-_T = TypeVar("_T")
 
 
 class Right(StrEnum):
@@ -134,7 +133,7 @@ class _Table(TomlTable):
     error: type[InvalidInput] = BadConfiguration
     folder: Path = Path()
 
-    def get(self, key: str, kind: type[_T], default: _T | None = None) -> _T:
+    def get[T](self, key: str, kind: type[T], default: T | None = None) -> T:
         value = TomlTable.get(self, key, kind, default)
         if isinstance(value, str) and (not value.isprintable() or (default is None and not value)):
             self.refuse(f"{key} is empty, or has a control character")
@@ -212,7 +211,7 @@ def _ledger(table: _Table) -> LedgerConfig:
     return LedgerConfig(table.path("directory"))
 
 
-_ReadDictionary: TypeAlias = Callable[[Path, Path | None], tuple[Dictionary, tuple[Definition, ...]]]
+type _ReadDictionary = Callable[[Path, Path | None], tuple[Dictionary, tuple[Definition, ...]]]
 
 
 def _tenant(table: _Table, tls: Tls | None, dictionaries: _ReadDictionary) -> TenantConfig:
@@ -298,5 +297,5 @@ def _time_zone(table: _Table, *, is_needed: bool) -> tzinfo:
     name = table.get("time_zone", str)
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         table.refuse(f"there is no time zone {name!r}", 'Write a name such as "Asia/Shanghai"')

@@ -115,7 +115,14 @@ class Intake(Application):
         return True
 
     async def ready(self, session: Session) -> None:
-        while any(map(ge, self._records.backlog(session.name), (MAX_WAITING, _MAX_UNANSWERED, _MAX_UNANSWERED_BYTES))):
+        while any(
+            map(
+                ge,
+                self._records.backlog(session.name),
+                (MAX_WAITING, _MAX_UNANSWERED, _MAX_UNANSWERED_BYTES),
+                strict=False,
+            )
+        ):
             await self._tenant.changed(session.name)
 
     def on_message(self, session: Session, message: Message) -> None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -53,7 +53,6 @@ TIMEOUT_S: Final = 10.0
 """How long to wait for the answer to a read-only request."""
 _RETRY_S: Final = 0.2
 _INDEX_AWAY: Final = ("cannot_connect", "index_behind", "no_index", "too_few_indexes")
-_T = TypeVar("_T")
 
 
 def is_transient(error: Exception) -> bool:
@@ -205,7 +204,7 @@ class Market:
         isin: dict[int, Value] = {Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if is_valid_isin(code) else {}
         return {Tag.Symbol: line.symbol, **isin, Tag.SecurityExchange: self.code_of(line.venue)}
 
-    async def patiently(self, query: Callable[[], Awaitable[_T]]) -> _T:
+    async def patiently[T](self, query: Callable[[], Awaitable[T]]) -> T:
         """Call ``query``, and retry while the client changes nodes. Raises Refusal instead of the client's errors."""
         failure: Exception | None = None
         with trio.move_on_after(TIMEOUT_S):
@@ -214,7 +213,7 @@ class Market:
                     if isinstance(failure, ConnectionLost):
                         await self.client.reconnect()
                     return await query()
-                except (Refusal, Reject, StorageFailed):
+                except Refusal, Reject, StorageFailed:
                     raise
                 except P2PLedgerError as error:
                     if not (is_transient(error) or error.code in _INDEX_AWAY):

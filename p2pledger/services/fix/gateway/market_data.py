@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 import trio
 
@@ -68,9 +68,8 @@ _BUSINESS_REASONS: Final = {
     Cause.UNAVAILABLE: BusinessReason.APPLICATION_NOT_AVAILABLE,
 }
 
-_T = TypeVar("_T")
-_Entry: TypeAlias = dict[int, Value]
-_Entries: TypeAlias = dict[tuple[str, str], _Entry]
+type _Entry = dict[int, Value]
+_Entries = dict[tuple[str, str], _Entry]
 """A book's entries by MDEntryType and, for a level, by price."""
 
 
@@ -312,15 +311,15 @@ def _send(session: Session, messages: Sequence[Message]) -> None:
 
 # Reading. Each book is read once for all its subscriptions, and the failure of one does not end the others.
 
-_Views: TypeAlias = dict[bytes, Viewed[BookDepth] | Refusal]
-_Tapes: TypeAlias = dict[tuple[bytes, int], list[TapeLine] | Refusal]
+type _Views = dict[bytes, Viewed[BookDepth] | Refusal]
+type _Tapes = dict[tuple[bytes, int], list[TapeLine] | Refusal]
 """The trades that subscriptions have yet to send, keyed by book and by the height that a subscription has reached.
 
 Each height has its own list, so that a slow client delays no other.
 """
 
 
-def _got(result: _T | Refusal) -> _T:
+def _got[T](result: T | Refusal) -> T:
     if isinstance(result, Refusal):
         raise result
     return result

@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, fields
 from enum import IntEnum
 from operator import attrgetter, itemgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgpack
 
@@ -42,7 +42,7 @@ _MAX_JOURNAL_BYTES: Final = 64 * 2**20
 _CACHE_KIB: Final = 65_536
 _ADAPTERS: Final[dict[str, Callable[[Any], object]]] = {"bytes": bytearray, "int": int, "bool": int}
 
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 """The fields of a ``Request`` or an ``Order``."""
 
 

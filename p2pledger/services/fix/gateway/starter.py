@@ -92,7 +92,7 @@ def write_starter(
         for name, data in files.items():
             write_durably(folder / name, data, mode=0o644 if name == CERTIFICATE_FILE else 0o600, fresh=True)
         load_config(folder / CONFIG_FILE)
-    except (InvalidInput, KeyboardInterrupt):
+    except InvalidInput, KeyboardInterrupt:
         for name in files:
             (folder / name).unlink(missing_ok=True)
         raise

@@ -71,7 +71,7 @@ class Node:
     def places(self) -> list[Endpoint]:
         return [] if self._server is None else [Endpoint("127.0.0.1", self._server.port)]
 
-    def connect(self) -> "AsyncIterator[Client]":
+    def connect(self) -> AsyncIterator[Client]:
         [place] = self.places()
         return Client.connect(place.host, place.port, GENESIS, BANK_KEY, name="bank", places=self.places)
 

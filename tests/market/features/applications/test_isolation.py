@@ -265,7 +265,7 @@ def probing(tmp_path):
 
 
 def at_native_depth(frames, function):
-    return next(map(at_native_depth, [frames - 1], [function])) if frames else function()
+    return next(map(at_native_depth, [frames - 1], [function], strict=False)) if frames else function()
 
 
 def test_recursion_in_c_has_one_result_at_any_depth_and_in_any_thread(probing):

@@ -158,7 +158,7 @@ def test_a_negative_amount_is_refused():
         commitment = core.ristretto_sum(note.low[:32] + core.ristretto_multiply(b"", b"", scalar(units)))
         return replace(note, low=commitment + note.low[32:])
 
-    outputs = tuple(map(shifted, honest.leg.outputs, (1_000, -1_000)))
+    outputs = tuple(map(shifted, honest.leg.outputs, (1_000, -1_000), strict=False))
     sums = [core.ristretto_sum(b"".join(map(verification.joined, each))) for each in (outputs, honest.leg.outputs)]
     assert sums[0] == sums[1]
     world.refuse("invalid_proof", changed(honest, outputs=outputs), *SELLER)

@@ -1,6 +1,6 @@
 """Loans, options and forwards on the ledger."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus
@@ -15,7 +15,6 @@ from tests.market.market_world import BOND, CASH, SHARE, World, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, salt
 
-Told = TypeVar("Told")
 MONEY = asset_text(CASH)
 TOMORROW = day_text(TODAY + 1)
 PEOPLE = ("alice", "bob", "carol", "dave")
@@ -127,6 +126,6 @@ def forward(**terms: Any) -> dict[str, Any]:
     }
 
 
-def told(world: World, kind: type[Told], name: str, about: bytes) -> Told:
+def told[Told](world: World, kind: type[Told], name: str, about: bytes) -> Told:
     block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     return unpack(kind, view(world.version, block, key("alice").public_key, name, (about,)))

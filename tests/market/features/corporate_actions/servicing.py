@@ -1,6 +1,6 @@
 """Announces, funds and runs the coupons and redemption of a bond."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.overview.views import view
@@ -14,7 +14,6 @@ from tests.market.market_world import BOND, CASH, World, account, founded
 from tests.market.small_market import key
 from tests.market.trading import TODAY, salt
 
-T = TypeVar("T")
 ISSUER = account("issuer")
 PEOPLE = ("alice", "bob", "carol", "dave")
 AT_PAR: dict[str, Any] = {"kind": ActionKind.REDEMPTION, "per": 1, "amount": 10}
@@ -66,7 +65,7 @@ def gains(world: World, before: dict[str, int]) -> dict[str, int]:
     return {name: held - before[name] for name, held in money_of(world).items() if held != before[name]}
 
 
-def told(world: World, kind: type[T], name: str, *about: bytes | int) -> T:
+def told[T](world: World, kind: type[T], name: str, *about: bytes | int) -> T:
     """What a view says to alice."""
     block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     return unpack(kind, view(world.version, block, key("alice").public_key, name, about))

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from copy import copy
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.features.netting.cycles import Brings, CycleRow, Gives, Phase, Short
@@ -29,7 +29,6 @@ from tests.market.market_world import BOND, CASH, SHARE, World, account, founded
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, calendar, dvp, instruct, state
 
-T = TypeVar("T")
 NET, SSE = "NET", account("sse")
 PEOPLE = ("alice", "bob", "carol", "dave", "broker")
 CLOSE_MS = at(TODAY, 10)
@@ -102,7 +101,7 @@ def run_until(world: World, phase: Phase) -> None:
         world.wait_until(max(CLOSE_MS, world.now_ms + 1))
 
 
-def read(world: World, kind: type[T], name: str, *arguments: Any, who: str = "sse") -> T:
+def read[T](world: World, kind: type[T], name: str, *arguments: Any, who: str = "sse") -> T:
     block = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
     return unpack(kind, view(world.version, block, key(who).public_key, name, arguments))
 

@@ -382,7 +382,9 @@ def test_of_a_block_allocated_to_three_sub_accounts_one_fails_alone_and_the_fund
     world.do(SetHolderRules(CSDC, BOND, most_holders=3), "csdc", "issuer")
     block = instruct("alice", dvp("alice", "dave", 600, 100_000), "dave", calendar="TARGET")
     world.do([block, affirm(block, "dave"), AllowPartial(ALICE, True)], "alice", "dave")
-    world.do(AllocateBlock(block.id, DAVE, BOND, tuple(map(Allocation, subs, (100, 200, 300)))), "dave", *names)
+    world.do(
+        AllocateBlock(block.id, DAVE, BOND, tuple(map(Allocation, subs, (100, 200, 300), strict=False))), "dave", *names
+    )
     pieces = [part_id(block.id, number) for number in (1, 2, 3)]
     assert [amounts(world, each)[1] for each in pieces] == [16_666, 33_333, 50_001]
     assert told(world, InstructionReasons, "instruction_reasons", block.id).why == "replaced by 3 allocations"

@@ -34,7 +34,7 @@ class Outturns:
     supply: int
 
     @classmethod
-    def of(cls, terms: AnnounceReorganisation, books: Books, supply: int = 0) -> "Outturns":
+    def of(cls, terms: AnnounceReorganisation, books: Books, supply: int = 0) -> Outturns:
         named = {terms.asset, terms.money, *(each.asset for each in terms.outturns)} - {b""}
         return cls(terms, {asset: books.asset(asset).decimals for asset in named}, supply)
 

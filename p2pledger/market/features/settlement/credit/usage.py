@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated, ClassVar, Final, TypeVar
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -52,7 +52,6 @@ from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import since
 
-_Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
 _MAX_FURTHER: Final = 32
 """The most further limits of one leg. Only allocations of allocations come near it."""
 
@@ -117,11 +116,11 @@ def _position_for(books: Books, row: InstructionRow, leg: LegRow, use: UseRow) -
     return position, commitment
 
 
-def _used(row: _Counted, amount: int) -> _Counted:
+def _used[Counted: (LimitRow, CommitmentRow)](row: Counted, amount: int) -> Counted:
     return replace(row, used=row.used + amount, peak=max(row.peak, row.used + amount))
 
 
-def _freed(row: _Counted, amount: int) -> _Counted:
+def _freed[Counted: (LimitRow, CommitmentRow)](row: Counted, amount: int) -> Counted:
     assert amount <= row.used, "the state is broken: a trade frees more than is used"
     return replace(row, used=row.used - amount, freed=min(row.freed + amount, U64_MAX))
 
