@@ -247,6 +247,7 @@ class Gate(Enum):
     EVENTS_OUTLAST_THEIR_BLOCK = 10, "An application's event is not displaced by later events of its own block."
 
     DEADLINES = 10, "A transaction can expire at a time instead of a height."
+    SPLITS_OUTWAIT_CALLS = 10, "A split or stock dividend begins once the calls from its record date have expired."
 
     METERED_APPLICATIONS = (
         10,

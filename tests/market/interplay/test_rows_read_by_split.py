@@ -10,6 +10,7 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, require_
 from p2pledger.market.feature import Follower
 from p2pledger.market.features.corporate_actions import followers
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
+from p2pledger.primitives.chain.validity import SHORT_LEAD_MS
 from p2pledger.primitives.market.board import RequestQuotes, WithdrawPosting
 from p2pledger.primitives.market.contracts import Eligible, EndContract, SecureContract
 from p2pledger.primitives.market.credit import LimitKind, ReserveUnits, SetLimit
@@ -161,6 +162,7 @@ def rows_read(monkeypatch, world, asset=SHARE):
     with monkeypatch.context() as patch:
         patch.setattr(followers, "_candidates", counted)
         world.pass_days(1)
+        world.wait_until(world.now_ms + SHORT_LEAD_MS + 1)
     assert require_action(world.books, terms.id).status is ActionStatus.PAID
     assert check_invariants(world.version) == []
     return sorted(read)

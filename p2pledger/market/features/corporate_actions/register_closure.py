@@ -71,12 +71,15 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import CURE_MS, is_hit
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.primitives.chain.validity import SHORT_LEAD_MS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.reasons import Reason
 
+_RESCALING: Final = ReorganisationKind.SPLIT, ReorganisationKind.STOCK_DIVIDEND
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 _MAX_WAITS: Final = 1_500
@@ -101,6 +104,11 @@ def begin_conversion(catalogue: Catalogue, books: Books, block: BlockContext, ro
         put_reorganisation(books, replace(row, waits=0))
         schedule(books, grace_end_ms, DueKind.REORGANISE, identifier)
         return 1
+    if block.has(Gate.SPLITS_OUTWAIT_CALLS) and row.terms.kind in _RESCALING:
+        # A call has no stamp, so one that was signed on the record date would otherwise count the new units.
+        if (start_ms := require_action(books, identifier).record_ms + SHORT_LEAD_MS + 1) > block.time_ms:
+            schedule(books, start_ms, DueKind.REORGANISE, identifier)
+            return 1
     if _is_another_running(books, block):
         if is_ordered and not row.waits:
             put_reorganisation(books, replace(row, waits=1))

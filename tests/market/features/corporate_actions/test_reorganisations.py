@@ -15,6 +15,7 @@ from p2pledger.market.history.report import reported_items
 from p2pledger.market.holdings.due import Postponed
 from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
+from p2pledger.primitives.chain.validity import SHORT_LEAD_MS
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.reorganisations import Elect
@@ -345,8 +346,9 @@ def test_record_dates_keep_their_order_after_an_outage(due_per_block):
 
 def test_a_statement_shows_units_fraction_and_price_together(world):
     terms = announce(world, MANDATORY["reverse_split"])
+    world.wait_until(require_action(world.books, terms.id).record_ms)
     before = world.version
-    outcome = world.wait_until(require_action(world.books, terms.id).record_ms)
+    outcome = world.wait_until(world.now_ms + SHORT_LEAD_MS + 1)
     text = "split of US0378331005@CSDC: 1,000 units became 142"
     causes = causes_of(before, world.version, reported_items(outcome, []))[ALICE]
     assert [(each[0], each[2]) for each in causes] == [
