@@ -56,6 +56,8 @@ class Reading:
 
         A feature may skip the rows of the others.
         """
+        self.securities: frozenset[bytes] = frozenset()
+        """Likewise the securities to which it is limited."""
         self._decimals: dict[bytes, int] = {}
         self._queue: list[bytes] | None = None
 

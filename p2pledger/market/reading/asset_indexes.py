@@ -27,7 +27,7 @@ _PAGE: Final = 256
 
 
 @lru_cache(maxsize=4_096)
-def _subject(asset: bytes) -> bytes:
+def asset_subject(asset: bytes) -> bytes:
     """Return an asset's index subject. It is hashed, since names often begin alike and entries keep only a prefix."""
     return sha256(asset).digest()
 
@@ -49,7 +49,7 @@ def by_asset[RowT: Row](
     """
 
     def subjects(books: Books, key: bytes, found: RowT) -> Iterable[bytes]:
-        return map(_subject, assets(books, key, found))
+        return map(asset_subject, assets(books, key, found))
 
     return Index(number, row, subjects, width, (), prefix, Gate.OPEN_BUSINESS_FOLLOWS, followed or row)
 
@@ -82,6 +82,6 @@ def rows_in_asset(
     """
     assert index.followed is not None, "not an index by asset"
     start = after[len(index.row_prefix) :][: index.width]
-    listed = (key_parts(parent, index, _subject(each), start) for each in (asset, ANY_ASSET))
+    listed = (key_parts(parent, index, asset_subject(each), start) for each in (asset, ANY_ASSET))
     for part, _ in groupby(merge(*listed, _changed_parts(index, parent, present, start))):
         yield from queries.rows(present, index.followed.table, index.row_prefix + part, after or None)

@@ -9,12 +9,14 @@ from decimal import Decimal
 from functools import cache
 from typing import Final
 
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.conditions.parties import accounts_of, holder_of, sub_accounts_in, sub_accounts_of
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.primitives.decimals import EXACT
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.amounts import amount_of
 
 _DEBTS: Final = ("trades", "payments", "loans", "overdue")
@@ -49,8 +51,12 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
     A sub-account counts for its broker, except in its customer's own report, if the reader may look through it.
     """
     at_brokers: set[bytes] = set()
+    read = copy(read)
+    kinds = {key: row.kind for key, row in read.books.rows(Asset, asset)} if asset else {}
+    if AssetKind.MONEY not in kinds.values():
+        read.securities = frozenset(kinds)
     if party:
-        read, holder = copy(read), holder_of(read.known, party)
+        holder = holder_of(read.known, party)
         at_brokers.update(filter(read.scope.looks_through, sub_accounts_of(read.books, holder)))
         own = holder, *accounts_of(read.known, holder)
         of_customers = (each for account in own for _, each in sub_accounts_in(read.books, account))

@@ -110,9 +110,9 @@ def trades(
         read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
         if not venue:
             found += pricing.of_transactions(past, height, _trading_transactions(movements))
-        found += pricing.of_books(past, height)
-        if not venue:
-            found += pricing.of_sales(past, height)
+        if movements is None or movements:
+            found += pricing.of_books(past, height)
+            found += () if venue else pricing.of_sales(past, height)
         for trade in reversed(found) if newest_first else found:
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
             if is_wanted and trade.security.startswith(asset):
@@ -178,7 +178,7 @@ class _Pricing:
 
     def of_transactions(self, past: Past, height: int, only: set[int] | None) -> Iterator[SettledTrade]:
         time_ms, scope = past.index.time_at(height) or 0, self._read.scope
-        for identifier, deals in self._pairing.of_transactions(past, height) if only != set() else ():
+        for identifier, deals in self._pairing.of_transactions(past, height, only):
             for part, (way, delivery, payment) in enumerate(_lines(deals), 1):
                 if any(scope.may_read_any((leg.giver, leg.taker), leg.asset) for leg in (delivery, payment) if leg):
                     yield self._label(

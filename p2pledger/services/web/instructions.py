@@ -103,9 +103,9 @@ def _open_trades(
     """
     books = context.read.books
     brokers = {holder_of(books, each) for each in accounts if customer_of(books, each) in accounts}
-    for key in keys:
+    for key in (key for key in keys if key[8] in QUEUED):
         item = DueItem.of(key)
-        row = books.row(InstructionRow, item.reference) if item.kind in QUEUED else None
+        row = books.row(InstructionRow, item.reference)
         if row is None or not row.is_open or not row.is_principal:
             continue
         if accounts and row.by not in accounts and row.counterparty not in accounts:

@@ -23,7 +23,7 @@ import pytest
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions.claims import Claim, topic_key
-from p2pledger.market.conditions.parties import SubAccount
+from p2pledger.market.conditions.parties import SubAccount, sub_accounts_of
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.runs import NEWEST
@@ -175,9 +175,12 @@ class Questions:
             compare("exceptions", lambda each, who=who: all_exceptions(each, who), who)
         for kind in "failing_instruction", "blocked_instruction":
             compare("attention", lambda each, kind=kind: attention(each, kind, 1_000).lines, kind)
-        if read.scope.reads_all and name in ("", "regulator") and party == account("issuer"):  # Nobody's customer.
-            whole = [x for x in exposures(read) if party_text(read.known, party) in (x.creditor, x.debtor)]
-            self.require_equal("exposures", exposures(read, party=party), whole, name, last)
+        whole = exposures(read)
+        expected = [each for each in whole if each.asset.startswith(asset)]
+        self.require_equal("exposures", exposures(read, asset=asset), expected, name, last, asset)
+        if not any(sub_accounts_of(read.books, party)):  # A customer's own report shows its sub-accounts as its own.
+            expected = [each for each in whole if party_text(read.known, party) in (each.creditor, each.debtor)]
+            self.require_equal("exposures", exposures(read, party=party), expected, name, last, party)
         subjects = [subject_of(read.books, "instrument", [asset])]
         if read.scope.may_read(party):
             subjects.append(subject_of(read.books, "party", read.accounts(party)))

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalt
 from p2pledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.market.features.settlement.fees import visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.indexes import (
+    INSTRUCTIONS_BY_ASSET,
     OPEN_INSTRUCTIONS,
     UNPAID_PENALTIES,
     open_instructions,
@@ -50,7 +51,9 @@ from p2pledger.market.features.settlement.views.sides import rejection_tasks
 from p2pledger.market.features.settlement.views.waits import Wait, wait_of
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.asset_indexes import asset_subject
 from p2pledger.market.reading.frozen import frozen_amount
+from p2pledger.market.reading.indexes import is_complete
 from p2pledger.market.reading.shortfalls import shortfall_text
 from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.versions import Gate
@@ -311,6 +314,8 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 def _open_instructions_of_subjects(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
     if not read.subjects:
+        if read.securities and is_complete(read.books, INSTRUCTIONS_BY_ASSET.gate):
+            return read.indexed(INSTRUCTIONS_BY_ASSET, set(map(asset_subject, read.securities)))
         return open_instructions(read)
     if read.has_indexes:
         return read.indexed(OPEN_INSTRUCTIONS, read.subjects)

@@ -1,0 +1,114 @@
+"""A question about one party or security reads as much of the index beside many trades of others as beside few."""
+
+from collections import Counter
+from contextlib import closing
+from math import inf
+
+import pytest
+
+from p2pledger import core
+from p2pledger.engine.directory.config import load_config
+from p2pledger.market.index import packed_layer
+from p2pledger.market.index.past import Past
+from p2pledger.market.index.queries import Queries
+from p2pledger.market.index.reader import PastState
+from p2pledger.oversight.reports.trail.replay import trail
+from p2pledger.oversight.reports.trail.subject import find_subject
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.web import instructions, reports
+from p2pledger.services.web.read_context import ReadContext
+from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
+from tests.market.market_world import BOND, CASH, SHARE, account
+from tests.market.walk.stage import LEAST_FEE
+
+DAVE = account("dave")
+QUESTIONS = {
+    "a party's trades": lambda context: reports.feed(context, party=DAVE).lines,
+    "a security's trades": lambda context: reports.feed(context, asset=asset_text(SHARE)).lines,
+    "a party's exposure": lambda context: reports.exposure_report(context, party=DAVE).lines,
+    "a security's exposure": lambda context: reports.exposure_report(context, asset=asset_text(SHARE)).lines,
+    "exceptions": lambda context: instructions.exceptions(context).lines,
+    "fails": lambda context: reports.fails_report(context, first="1").lines,
+    "venues": lambda context: [reports.venues_report(context)],
+    "a party's trail": lambda context: trail_of(context, "dave"),
+}
+
+
+def trail_of(context, name):
+    return list(trail(context.past, context.read, find_subject(context.read, name, past=context.past)))
+
+
+def market_with(blocks_of_others):
+    """Dave has a settled, an open and a failing trade and a refused transfer. Others trade 40 times in each block."""
+    stage = founded(*NETWORKS[2]).again()
+    stage.chain, stage.checked, today = list(stage.chain), False, stage.now_ms // DAY_MS
+
+    def send(transactions, *signers, after_ms=1_000):
+        signed = [
+            (stage.signed(each, signers, account(signers[0]), max_fee=2 * LEAST_FEE), each) for each in transactions
+        ]
+        outcome = stage.block(signed, stage.now_ms + after_ms)
+        return [outcome.receipt(at).succeeded for at in range(len(signed))]
+
+    def trade(number, seller, buyer, asset, quantity, days):
+        legs = Leg(account(seller), account(buyer), asset, quantity), Leg(account(buyer), account(seller), CASH, 1)
+        terms = f"T-{number}", today, today + days, "", 0, 2, legs
+        made = Instruct(account(seller), number.to_bytes(16), Origin.PARTY, account(buyer), *terms)
+        return made, Affirm(made.id, account(buyer), made.digest)
+
+    own = [trade(number, "dave", "carol", SHARE, *each) for number, each in enumerate(((1, 1), (1, 30), (10**6, 1)))]
+    assert send([*own, (Transfer(DAVE, account("carol"), CASH, 10**9),)], "dave", "carol") == [True] * 3 + [False]
+    for block in range(1, blocks_of_others + 1):
+        others = [trade(40 * block + at, "alice", "bob", BOND, 1, 30 if at % 2 else 1) for at in range(40)]
+        assert all(send(others, "alice", "bob"))
+    send([], after_ms=(today + 2) * DAY_MS - stage.now_ms - 1_000)
+    for _ in range(60):
+        send([], after_ms=1)
+    return stage
+
+
+def costs_in(directory, blocks_of_others):
+    """Return each question's number of lines, and the rows, events, blocks and SQL statements that it has read."""
+    counts, costs = Counter(), {}
+
+    def count(owner, name, kind, size=lambda _: 1):
+        def counted(*arguments, **options):
+            counts[kind] += size(found := call(*arguments, **options))
+            return found
+
+        call = getattr(owner, name)
+        patch.setattr(owner, name, counted)
+
+    with closing(FedNode(directory, market_with(blocks_of_others))) as node, pytest.MonkeyPatch.context() as patch:
+        node.finalise(len(node.chain))
+        node.catch_up()
+        count(PastState, "get", "rows")
+        count(PastState, "scan", "rows", len)
+        count(packed_layer.PackedLayer, "rows_at", "rows", len)
+        count(packed_layer, "decode_events", "events", len)
+        count(packed_layer, "status_events_in", "events", len)
+        count(core, "scan_batch", "batches")
+        count(Queries, "rows", "round trips")
+        for name, ask in QUESTIONS.items():
+            past = Past(node.genesis, NODE_KEY.public_key, node.finals, node.index)
+            context = ReadContext(past, node.height, until_s=inf, config=load_config(directory))
+            counts.clear()
+            costs[name] = len(ask(context)), counts.copy()
+    return costs
+
+
+@pytest.fixture(scope="module")
+def costs(tmp_path_factory):
+    return [costs_in(tmp_path_factory.mktemp("node"), blocks) for blocks in (2, 20)]
+
+
+@pytest.mark.parametrize("question", QUESTIONS)
+def test_ten_times_the_trades_of_others_cost_nothing(costs, question):
+    (lines, few), (lines_beside_many, many) = (each[question] for each in costs)
+    assert lines == lines_beside_many > 0
+    assert (many["events"], many["batches"]) == (few["events"], few["batches"])
+    assert many["rows"] <= few["rows"] + 10, "pages of the state's indexes split"
+    assert many["round trips"] <= 1.5 * few["round trips"] + 30, "the index has a few more sorted runs"
