@@ -45,9 +45,19 @@ def source_of(commit: str, folder: Path) -> Path:
     return folder
 
 
-def program_of(commit: str, *, is_optimised: bool = False) -> Path:
+def find_python_3_11() -> str:
+    """The interpreter in which release 0.7.0 runs applications, with that release's libraries. Skips without one."""
+    for folder in os.get_exec_path():  # The system's own may come first.
+        if (python := Path(folder, "python3.11")).exists():
+            if not subprocess.run([python, "-c", "import Cython, eth_abi, nacl, trio"], capture_output=True).returncode:
+                return str(python)
+    pytest.skip("needs the python3.11 that .ci/install provides")
+
+
+def program_of(commit: str, *, is_optimised: bool = False, python: str = sys.executable) -> Path:
     """An earlier version with its compiled core, ready to run: ``environment_of``. It is built once, below build/."""
-    kept = REPOSITORY / "build" / "released" / (f"{commit}-optimised" if is_optimised else commit)
+    name = commit if python == sys.executable else f"{commit}-{Path(python).name.replace('.', '')}"
+    kept = REPOSITORY / "build" / "released" / (f"{name}-optimised" if is_optimised else name)
     kept.parent.mkdir(parents=True, exist_ok=True)
     with kept.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run side by side, and one build is enough
@@ -55,7 +65,7 @@ def program_of(commit: str, *, is_optimised: bool = False) -> Path:
             with tempfile.TemporaryDirectory(dir=kept.parent) as folder:
                 source = source_of(commit, Path(folder) / commit)
                 subprocess.run(
-                    [sys.executable, "setup.py", "-q", "build_ext", "--inplace"],
+                    [python, "setup.py", "-q", "build_ext", "--inplace"],
                     cwd=source,
                     env={
                         **os.environ,
