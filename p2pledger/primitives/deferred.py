@@ -164,7 +164,7 @@ def _make_init(kind: type[Any]) -> Any:
     if hasattr(kind, "__post_init__"):
         lines.append("self.__post_init__()")
     method = _compile_method(kind, "__init__", ", ".join(["self", *parameters]), lines, **names)
-    method.__annotations__ = {**{one.name: one.type for one in own}, "return": None}
+    method.__annotate__ = lambda _format: {**{one.name: one.type for one in own}, "return": None}
     return method if by_name else accelerate("init", layout_of(kind), method.__defaults__ or ())(method)
 
 
@@ -214,7 +214,8 @@ _METHOD_FACTORIES: Final = {"__init__": _make_init, "__eq__": _make_eq, "__hash_
 _SHARED_ATTRIBUTES: Final = {
     "__setattr__": _refuse_to_set,
     "__delattr__": _refuse_to_delete,
-    **{name: vars(_TemplateDataclass)[name] for name in ("__dataclass_params__", "__getstate__", "__setstate__")},
-    # From Python 3.13 on.
-    **{name: vars(_TemplateDataclass)[name] for name in vars(_TemplateDataclass).keys() & {"__replace__"}},
+    **{
+        name: vars(_TemplateDataclass)[name]
+        for name in ("__dataclass_params__", "__getstate__", "__setstate__", "__replace__")
+    },
 }

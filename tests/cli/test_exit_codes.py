@@ -39,7 +39,8 @@ def run(cluster, p2pledger):
 
 
 def test_a_register_whose_pages_differ_in_height_is_not_printed(run, monkeypatch):
-    words, holders = ("asset", "holders", CASH, "--csv", "--limit", 2), Client.holders
+    words, holders = ("asset", "holders", CASH, "--csv"), Client.holders
+    monkeypatch.setattr("p2pledger.cli.holdings.positions._CSV_PAGE", 2)
 
     def run_with_blocks_between(count):
         async def at_a_fixed_height(client, asset, *, after, limit):  # The cluster may make a block at any moment.

@@ -99,7 +99,6 @@ def test_deferred_dataclasses_behave_like_standard_ones(child: Any, base: Any) -
         assert behaviour(ours) == behaviour(theirs)
 
 
-@pytest.mark.skipif(not hasattr(copy, "replace"), reason="copy.replace is new in Python 3.13")
 def test_deferred_dataclasses_support_replace() -> None:
     assert copy.replace(Lot(3), units=4) == Lot(4)
 

@@ -47,7 +47,7 @@ def held(world, holder):
 def converted(world, terms):
     """Carry out a reorganisation, and return its blocks."""
     terms = announce(world, terms)
-    outcomes = world.pass_days(1)
+    outcomes = world.pass_days(2)
     assert carry_out(world, terms).lapsed == ""
     return outcomes
 

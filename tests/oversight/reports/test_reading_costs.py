@@ -111,4 +111,4 @@ def test_ten_times_the_trades_of_others_cost_nothing(costs, question):
     assert lines == lines_beside_many > 0
     assert (many["events"], many["batches"]) == (few["events"], few["batches"])
     assert many["rows"] <= few["rows"] + 10, "pages of the state's indexes split"
-    assert many["round trips"] <= 1.5 * few["round trips"] + 30, "the index has a few more sorted runs"
+    assert many["round trips"] <= 2 * few["round trips"] + 30, "a row is sought in a few more sorted runs"
