@@ -1,6 +1,6 @@
 """Posted drafts: the ledger collects several accounts' consent to the same operations, until a deadline.
 
-A transaction's signature is valid for a window of heights, which a busy network passes in minutes. So each account
+A transaction's signature is valid for at most a day, and a draft can take longer. So each account
 signs a draft in a fresh transaction of its own, and the ledger records it. The last account sends ``execute_draft``
 followed by the operations. They run as in any transaction, so fees, limits, receipts and reports are unaware of drafts.
 Only the authorisation check calls ``signed_before``.
