@@ -114,6 +114,7 @@ def read_gleif(path: str | Path) -> Iterator[Entity | Relationship]:
         if isinstance(error, InvalidInput):
             raise
         why = "it is not in UTF-8" if isinstance(error, UnicodeError) else getattr(error, "strerror", "") or str(error)
+        why = "it is nested too deeply" if isinstance(error, RecursionError) else why
         hint = "Use a Golden Copy or concatenated file of LEI or relationship records, as GLEIF publishes it"
         raise InvalidInput(f"cannot read {path}", why=why, hint=hint, code="bad_gleif_file") from None
 

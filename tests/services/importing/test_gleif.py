@@ -88,7 +88,7 @@ def test_files_as_people_save_them(tmp_path, text):
         (gzip.compress(LINK.encode())[:-20], "ended before"),
         (ONE.encode("latin-1", "replace"), "not in UTF-8"),
         ('{"records": [7]}', "record 1 has no LEI"),
-        ('{"records": [' + "[" * 100_000, "recursion"),
+        ('{"records": [' + "[" * 100_000, "nested too deeply"),
         (f'<!DOCTYPE a [<!ENTITY e "e">]>{LINK}', "DOCTYPE"),
         (ONE.replace("LAPSED", "SUSPENDED"), "unknown Registration/RegistrationStatus 'SUSPENDED'"),
         (LINK.replace("<RelationshipRecords>", "").replace("</RelationshipRecords>", ""), "outside the list"),
