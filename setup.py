@@ -1,9 +1,11 @@
 """Builds the one extension, p2pledger._core, from Cython and C, and adds the manual. The rest is in pyproject.toml.
 
 The extension is optional. Where there is no C compiler, or the sources do not compile, the installation goes
-on and the package runs on p2pledger/_reference/: same results, far slower. Environment variables:
+on and the package runs on p2pledger/_reference/: same results, far slower. A compiler that is too old for C23 is an
+error. Environment variables:
 
   P2PLEDGER_REQUIRE_CORE=1               a core that cannot be built is an error (the Makefile and CI set it)
+  P2PLEDGER_REQUIRE_CORE=0               goes on without the core even if the compiler is too old
   P2PLEDGER_SANITIZE=address,undefined   builds with these sanitizers, for test runs only
   P2PLEDGER_WITHOUT_AVX512=1             a core that never uses AVX-512, built in two thirds of the time; the Makefile
                                          sets it where the processor has none
@@ -15,6 +17,7 @@ chooses at run time, so that one build runs on every machine of its architecture
 
 import os
 import shutil
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -40,6 +43,7 @@ MANUAL = (
 """The pages, and the files that they tell a user to run or install."""
 
 require_core = os.environ.get("P2PLEDGER_REQUIRE_CORE", "0") not in ("", "0")
+may_lack_core = os.environ.get("P2PLEDGER_REQUIRE_CORE") == "0"
 sanitizers = os.environ.get("P2PLEDGER_SANITIZE", "")
 without_avx512 = os.environ.get("P2PLEDGER_WITHOUT_AVX512", "0") not in ("", "0")
 
@@ -47,7 +51,7 @@ without_avx512 = os.environ.get("P2PLEDGER_WITHOUT_AVX512", "0") not in ("", "0"
 def core_extension() -> Extension:
     """The extension with all C files of the native folder; headers count as dependencies only."""
     # Whatever CFLAGS says: ed25519_fma.h counts on how doubles are rounded. Clang contracts by default.
-    compile_args = ["-std=c11", "-O3", "-fno-fast-math", "-ffp-contract=off", "-fvisibility=hidden"]
+    compile_args = ["-std=c23", "-O3", "-fno-fast-math", "-ffp-contract=off", "-fvisibility=hidden"]
     compile_args.append("-Wno-unreachable-code")  # Python asks clang for this warning, which flags constant conditions
     link_args = []
     if "-g" not in os.environ.get("CFLAGS", ""):
@@ -80,6 +84,17 @@ def optimisation(source: str) -> list[str]:
     return ["-O1"] if source.endswith("_core.c") else []
 
 
+def is_too_old(compiler: list[str]) -> bool:
+    """Return whether this command compiles C, but not C23."""
+
+    def compiles(source: str, *options: str) -> bool:
+        command = [*compiler, *options, "-fsyntax-only", "-xc", "-"]
+        return subprocess.run(command, input=source, capture_output=True, text=True).returncode == 0
+
+    c23 = "#include <stdckdint.h>\nstatic_assert(__STDC_VERSION__ >= 202311L);\n"
+    return shutil.which(compiler[0]) is not None and compiles("int any;\n") and not compiles(c23, "-std=c23")
+
+
 class BuildCore(build_ext):
     """Builds the extension or, unless it is required, says why not and goes on."""
 
@@ -92,6 +107,13 @@ class BuildCore(build_ext):
 
     def build_extensions(self) -> None:
         """As setuptools does, but with a compiler for each processor."""
+        # pip hides the output of a build that succeeds, so nobody would learn why the nodes have become slow.
+        if not may_lack_core and is_too_old(self.compiler.compiler_so):
+            sys.exit(
+                f"p2pledger: {self.compiler.compiler_so[0]} is too old for the core, which is written in C23. "
+                "Install GCC 16 or clang 22, and name it as in CC=clang-22. "
+                "P2PLEDGER_REQUIRE_CORE=0 installs the far slower reference core instead."
+            )
         compile_in_turn = self.compiler.compile
 
         def compile_one(source: str, extra_postargs: list[str], **options: object) -> list[str]:

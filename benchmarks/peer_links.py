@@ -33,7 +33,8 @@ def build_relay(program: Path = RELAY) -> Path:
     program.parent.mkdir(exist_ok=True)
     compiler = os.environ.get("CC", "cc").split()
     try:
-        subprocess.run([*compiler, "-O2", "-Wall", "-Wextra", "-o", program, PACKAGE / "relay.c"], check=True)
+        options = ["-std=c23", "-O2", "-Wall", "-Wextra"]
+        subprocess.run([*compiler, *options, "-o", program, PACKAGE / "relay.c"], check=True)
     except FileNotFoundError:
         sys.exit(f"peer_links: the relay needs a C compiler, and {compiler[0]} is not installed")
     return program

@@ -12,7 +12,7 @@ import pytest
 
 from p2pledger import core
 from tests.example_programs import EXAMPLES, assert_runs
-from tests.released.history import QUICK_COMPILER
+from tests.released.history import COMPILER, QUICK_COMPILER
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -65,6 +65,23 @@ def test_a_required_core_that_cannot_be_built_is_an_error(tmp_path: Path) -> Non
     )
     assert done.returncode != 0, done.stdout + done.stderr
     assert "/bin/false" in done.stderr.splitlines()[-1]
+
+
+@pytest.mark.parametrize(("setting", "status"), [("", 1), ("1", 1), ("0", 0)])
+def test_a_compiler_without_c23_is_an_error_unless_the_core_is_waived(
+    tmp_path: Path, setting: str, status: int
+) -> None:
+    older = f"""sh -c 'exec {COMPILER} "$@" -std=c17' cc"""
+    done = subprocess.run(
+        [sys.executable, "setup.py", "build_ext", "--build-lib", "lib", "--build-temp", "temp"],
+        cwd=copy_sources(tmp_path, for_compiler=False),
+        env={**os.environ, "CC": older, "P2PLEDGER_REQUIRE_CORE": setting},
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == status, done.stdout + done.stderr
+    assert ("Install GCC 16 or clang 22" if status else "REFERENCE CORE") in done.stderr
+    assert "Traceback" not in done.stderr
 
 
 def test_data_files_and_stubs_are_installed_with_the_package(tmp_path: Path) -> None:

@@ -41,19 +41,19 @@ uint64_t p2l_failed_allocations(void)
 
 static void *counted(void *memory, size_t size)
 {
-    if (memory == NULL && size > 0)
+    if (memory == nullptr && size > 0)
         atomic_fetch_add(&failures, 1);
     return memory;
 }
 
 void *p2l_allocate(size_t size)
 {
-    return counted(p2l_allocation_fails() ? NULL : malloc(size), size);
+    return counted(p2l_allocation_fails() ? nullptr : malloc(size), size);
 }
 
 void *p2l_reallocate(void *memory, size_t size)
 {
-    return counted(p2l_allocation_fails() ? NULL : realloc(memory, size), size);
+    return counted(p2l_allocation_fails() ? nullptr : realloc(memory, size), size);
 }
 
 enum { CHUNK_BYTES = 1 << 14, SLAB_BYTES = 1 << 18, HUGE_BYTES = 1 << 21 };
@@ -64,7 +64,7 @@ struct chunk {
     struct chunk *next, **link;
     uint32_t class, capacity, free_count;
     uint64_t is_free[MAX_CHUNK_NODES / 64];
-    _Alignas(P2L_LINE) uint8_t nodes[];
+    alignas(P2L_LINE) uint8_t nodes[];
 };
 
 static struct {
@@ -91,7 +91,7 @@ static void slabs_leave(void)
 /* Small slabs until there are enough of them to fill a huge page. */
 static void *slab_new(size_t so_far, size_t *size)
 {
-    void *slab = NULL;
+    void *slab = nullptr;
 #ifdef MADV_HUGEPAGE
     if (so_far >= HUGE_BYTES && posix_memalign(&slab, HUGE_BYTES, HUGE_BYTES) == 0) {
         madvise(slab, HUGE_BYTES, MADV_HUGEPAGE); /* a wish; small pages do as well */
@@ -102,13 +102,13 @@ static void *slab_new(size_t so_far, size_t *size)
     (void)so_far;
     *size = SLAB_BYTES;
     /* Python may build for a version of macOS that has no aligned_alloc. */
-    return posix_memalign(&slab, CHUNK_BYTES, SLAB_BYTES) == 0 ? slab : NULL;
+    return posix_memalign(&slab, CHUNK_BYTES, SLAB_BYTES) == 0 ? slab : nullptr;
 }
 
 /* These functions, up to p2l_magazine_get, need the lock. */
 static void chunk_link(struct chunk *chunk, struct chunk **list)
 {
-    if ((chunk->next = *list) != NULL)
+    if ((chunk->next = *list) != nullptr)
         chunk->next->link = &chunk->next;
     chunk->link = list;
     *list = chunk;
@@ -116,7 +116,7 @@ static void chunk_link(struct chunk *chunk, struct chunk **list)
 
 static void chunk_unlink(struct chunk *chunk)
 {
-    if ((*chunk->link = chunk->next) != NULL)
+    if ((*chunk->link = chunk->next) != nullptr)
         chunk->next->link = chunk->link;
 }
 
@@ -125,11 +125,11 @@ static void chunk_add(size_t class)
 {
     struct chunk *chunk = slabs.empty;
     size_t capacity = (CHUNK_BYTES - sizeof *chunk) / p2l_class_size(class), bytes;
-    if (chunk != NULL) {
+    if (chunk != nullptr) {
         chunk_unlink(chunk);
     } else {
         if (slabs.slab_left == 0) {
-            if ((slabs.slab = slab_new(slabs.slabs_bytes, &bytes)) == NULL)
+            if ((slabs.slab = slab_new(slabs.slabs_bytes, &bytes)) == nullptr)
                 return;
             slabs.slab_left = bytes;
             slabs.slabs_bytes += bytes;
@@ -172,14 +172,14 @@ static void chunk_put(uint8_t *node)
 static struct p2l_magazine *magazine_pop(size_t class)
 {
     struct p2l_magazine *magazine = slabs.full[class];
-    if (magazine != NULL) {
+    if (magazine != nullptr) {
         slabs.full[class] = magazine->next;
         slabs.full_nodes[class] -= magazine->count;
     }
     return magazine;
 }
 
-/* Returns one magazine's nodes to their chunks. The caller frees it; NULL if no class has a surplus. */
+/* Returns one magazine's nodes to their chunks. The caller frees it; nullptr if no class has a surplus. */
 static struct p2l_magazine *surplus_return(void)
 {
     for (size_t class = P2L_CLASSES - 1; class > 0; class--)
@@ -189,7 +189,7 @@ static struct p2l_magazine *surplus_return(void)
                 chunk_put(magazine->nodes[i]);
             return magazine;
         }
-    return NULL;
+    return nullptr;
 }
 
 /* A chunk's nodes are taken in the order of their addresses: a path that is written together lies together. */
@@ -200,24 +200,24 @@ struct p2l_magazine *p2l_magazine_get(size_t class)
     slabs_enter();
     magazine = magazine_pop(class);
     slabs_leave();
-    if (magazine != NULL || (magazine = malloc(sizeof *magazine)) == NULL)
+    if (magazine != nullptr || (magazine = malloc(sizeof *magazine)) == nullptr)
         return magazine;
     slabs_enter();
-    for (int i = 0; i < RETURNS_PER_CHUNK && slabs.chunks[class] == NULL && slabs.empty == NULL; i++) {
-        if ((returned = surplus_return()) == NULL)
+    for (int i = 0; i < RETURNS_PER_CHUNK && slabs.chunks[class] == nullptr && slabs.empty == nullptr; i++) {
+        if ((returned = surplus_return()) == nullptr)
             break;
         slabs_leave();
         free(returned);
         slabs_enter();
     }
-    if (slabs.chunks[class] == NULL)
+    if (slabs.chunks[class] == nullptr)
         chunk_add(class);
-    while (first > 0 && slabs.chunks[class] != NULL)
+    while (first > 0 && slabs.chunks[class] != nullptr)
         magazine->nodes[--first] = chunk_take(slabs.chunks[class]);
     slabs_leave();
     if ((magazine->count = P2L_MAGAZINE - first) == 0) {
         free(magazine);
-        return NULL;
+        return nullptr;
     }
     memmove(magazine->nodes, magazine->nodes + first, magazine->count * sizeof *magazine->nodes);
     return magazine;
@@ -228,25 +228,25 @@ void p2l_store_empty(struct p2l_store *store)
     size_t counts[P2L_CLASSES] = {0};
     for (size_t class = 0; class < P2L_CLASSES; class++) {
         struct p2l_magazine *open = store->open[class];
-        store->open[class] = NULL;
-        if (open != NULL && open->count == 0) {
+        store->open[class] = nullptr;
+        if (open != nullptr && open->count == 0) {
             free(open);
-        } else if (open != NULL) {
-            if (store->full[class] == NULL)
+        } else if (open != nullptr) {
+            if (store->full[class] == nullptr)
                 store->last[class] = open;
             open->next = store->full[class];
             store->full[class] = open;
         }
-        for (const struct p2l_magazine *magazine = store->full[class]; magazine != NULL; magazine = magazine->next)
+        for (const struct p2l_magazine *magazine = store->full[class]; magazine != nullptr; magazine = magazine->next)
             counts[class] += magazine->count;
     }
     slabs_enter();
     for (size_t class = 0; class < P2L_CLASSES; class++)
-        if (store->full[class] != NULL) {
+        if (store->full[class] != nullptr) {
             store->last[class]->next = slabs.full[class];
             slabs.full[class] = store->full[class];
             slabs.full_nodes[class] += counts[class];
-            store->full[class] = NULL;
+            store->full[class] = nullptr;
         }
     slabs_leave();
 }

@@ -60,7 +60,7 @@ struct p2l_store {
     int64_t net_bytes; /* taken less put, since its owner last reset this */
 };
 
-/* A magazine with free nodes; NULL if there is no memory. */
+/* A magazine with free nodes; nullptr if there is no memory. */
 struct p2l_magazine *p2l_magazine_get(size_t class);
 /* Gives everything in the store to all. */
 void p2l_store_empty(struct p2l_store *store);
@@ -85,26 +85,26 @@ static inline void *p2l_store_take(struct p2l_store *store, size_t size)
     size_t class = p2l_class_of(size);
     struct p2l_magazine *open, *coming;
     if (p2l_allocation_fails())
-        return NULL;
+        return nullptr;
     store->net_bytes += (int64_t)p2l_class_size(class);
     if (!P2L_SLABS || size > P2L_SLAB_SIZE_MAX)
         return malloc(size);
-    if (store->full[class] == NULL && (store->open[class] == NULL || store->open[class]->count <= AHEAD)) {
+    if (store->full[class] == nullptr && (store->open[class] == nullptr || store->open[class]->count <= AHEAD)) {
         store->full[class] = store->last[class] = p2l_magazine_get(class);
-        if (store->full[class] != NULL)
-            store->full[class]->next = NULL;
+        if (store->full[class] != nullptr)
+            store->full[class]->next = nullptr;
     }
     open = store->open[class];
-    if (open == NULL || open->count == 0) {
+    if (open == nullptr || open->count == 0) {
         struct p2l_magazine *full = store->full[class];
-        if (full == NULL)
-            return NULL;
+        if (full == nullptr)
+            return nullptr;
         store->full[class] = full->next;
         free(open);
         store->open[class] = open = full;
     }
     coming = open->count > AHEAD ? open : store->full[class];
-    if (coming != NULL) {
+    if (coming != nullptr) {
         size_t at = coming == open ? open->count - AHEAD : coming->count + open->count - AHEAD;
         if (at - 1 < coming->count)
             for (size_t line = 0; line < size; line += P2L_LINE)
@@ -123,12 +123,12 @@ static inline void p2l_store_put(struct p2l_store *store, void *memory, size_t s
         return;
     }
     open = store->open[class];
-    if (open == NULL || open->count == P2L_MAGAZINE) {
+    if (open == nullptr || open->count == P2L_MAGAZINE) {
         struct p2l_magazine *fresh = malloc(sizeof *fresh);
-        if (fresh == NULL)
+        if (fresh == nullptr)
             return; /* without memory for a list the node is lost: better than failing to give memory back */
-        if (open != NULL) {
-            if (store->full[class] == NULL)
+        if (open != nullptr) {
+            if (store->full[class] == nullptr)
                 store->last[class] = open;
             open->next = store->full[class];
             store->full[class] = open;

@@ -158,7 +158,7 @@ const char *p2l_compiler(void)
  * on Sapphire Rapids). For whole messages and for nodes of trees AVX-512 wins on both; how many it takes for that depends
  * on who made the SHA extensions. */
 
-static const struct p2l_hashing hashing_portable = {p2l_sha256_compress_portable, {0}, {0}, NULL, NULL, 0, 0};
+static const struct p2l_hashing hashing_portable = {p2l_sha256_compress_portable, {0}, {0}, nullptr, nullptr, 0, 0};
 
 #ifdef P2L_X86_64
 #define NARROW {p2l_sha256_lanes_sha_ni, 2}
@@ -166,7 +166,7 @@ static const struct p2l_hashing hashing_portable = {p2l_sha256_compress_portable
 #define ABREAST(least) p2l_sha256_abreast_avx512, p2l_sha256_nodes_avx512, 16, least
 static const struct p2l_hashing hashing_avx2 = {
     p2l_sha256_compress_avx2, {0}, {0}, p2l_sha256_abreast_avx2, p2l_sha256_nodes_avx2, 8, 3};
-static const struct p2l_hashing hashing_sha_ni = {p2l_sha256_compress_sha_ni, NARROW, {0}, NULL, NULL, 0, 0};
+static const struct p2l_hashing hashing_sha_ni = {p2l_sha256_compress_sha_ni, NARROW, {0}, nullptr, nullptr, 0, 0};
 static const struct p2l_hashing hashing_avx512_amd = {p2l_sha256_compress_sha_ni, NARROW, {0}, ABREAST(13)};
 static const struct p2l_hashing hashing_avx512_sha_ni = {p2l_sha256_compress_sha_ni, NARROW, WIDE, ABREAST(9)};
 static const struct p2l_hashing hashing_avx512 = {p2l_sha256_compress_avx2, {0}, WIDE, ABREAST(3)};
@@ -191,7 +191,7 @@ static const struct p2l_hashing *hashing_at(size_t level)
 #else
 #ifdef P2L_AARCH64
 static const struct p2l_hashing hashing_sha2 = {
-    p2l_sha256_compress_armv8, {p2l_sha256_lanes_armv8, 2}, {0}, NULL, NULL, 0, 0};
+    p2l_sha256_compress_armv8, {p2l_sha256_lanes_armv8, 2}, {0}, nullptr, nullptr, 0, 0};
 #else
 #define hashing_sha2 hashing_portable
 #endif
@@ -202,14 +202,14 @@ static const struct p2l_hashing *hashing_at(size_t level)
 }
 #endif
 
-/* For tests: the variant that is used in the place of the level's; NULL for none. */
+/* For tests: the variant that is used in the place of the level's; nullptr for none. */
 static _Atomic(const struct p2l_hashing *) forced;
 
 int p2l_hashing_force(int variant)
 {
-    const struct p2l_hashing *wanted = NULL;
+    const struct p2l_hashing *wanted = nullptr;
     if (variant == 0) {
-        atomic_store(&forced, NULL);
+        atomic_store(&forced, nullptr);
         return 1;
     }
 #ifdef P2L_X86_64
@@ -222,21 +222,21 @@ int p2l_hashing_force(int variant)
     else if (avx2_available() && variant == 4)
         wanted = &hashing_avx2;
 #endif
-    if (wanted != NULL)
+    if (wanted != nullptr)
         atomic_store(&forced, wanted);
-    return wanted != NULL;
+    return wanted != nullptr;
 }
 
 const struct p2l_hashing *p2l_hashing(void)
 {
     const struct p2l_hashing *hashing = atomic_load_explicit(&forced, memory_order_relaxed);
-    if (hashing != NULL)
+    if (hashing != nullptr)
         return hashing;
-    /* By level, and NULL before the first question: asking the CPU costs more than a hash. */
+    /* By level, and nullptr before the first question: asking the CPU costs more than a hash. */
     static _Atomic(const struct p2l_hashing *) known[LEVELS];
     size_t level = level_index();
     hashing = atomic_load_explicit(&known[level], memory_order_relaxed);
-    if (hashing == NULL) {
+    if (hashing == nullptr) {
         hashing = hashing_at(level);
         atomic_store_explicit(&known[level], hashing, memory_order_relaxed);
     }

@@ -10,6 +10,7 @@
 
 #include "p2l.h"
 
+#include <stdckdint.h>
 #include <string.h>
 
 /* Checks an invariant in a debug build, which setup.py makes for the sanitizers. Other builds only check its syntax and
@@ -81,7 +82,7 @@ struct p2l_hashing {
     struct p2l_lanes narrow, wide;
     /* `abreast_width` whole messages, all of the same number of blocks, tag and padding included. `one_size`: all of the
      * same size, too; if then their last block is nothing but padding, `padding` may be what its 64 rounds add, word
-     * and constant together, else it is NULL. If there are fewer messages, one of them is repeated. */
+     * and constant together, else it is nullptr. If there are fewer messages, one of them is repeated. */
     void (*abreast)(const uint8_t *tag, size_t tag_size, const struct p2l_message *messages, int one_size,
                     const uint32_t *padding);
     /* So many nodes, the same way. */
@@ -142,6 +143,13 @@ void p2l_merkle_node(const uint8_t left[32], const uint8_t right[32], uint8_t ha
 
 /* Random bytes of the operating system (random.c); 0 if it has none to give. */
 int p2l_random(uint8_t *bytes, size_t size);
+
+/* The sum, or UINT64_MAX if it does not fit. */
+static inline uint64_t p2l_saturating_add(uint64_t one, uint64_t other)
+{
+    uint64_t sum;
+    return ckd_add(&sum, one, other) ? UINT64_MAX : sum;
+}
 
 /* a x b + c + *carry; returns the low word and leaves the high one in *carry. Cannot overflow. */
 static inline uint64_t p2l_multiply_add(uint64_t a, uint64_t b, uint64_t c, uint64_t *carry)

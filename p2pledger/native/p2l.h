@@ -138,7 +138,7 @@ struct p2l_columns {
 };
 void p2l_columns_init(struct p2l_columns *columns, const uint8_t *data, size_t size);
 void p2l_columns_free(struct p2l_columns *columns);
-/* `digest` is the batch's, if the caller has computed it already; else NULL. */
+/* `digest` is the batch's, if the caller has computed it already; else nullptr. */
 int p2l_batch_scan(struct p2l_columns *columns, const uint8_t network[8], const struct p2l_limits *limits,
                    const uint8_t *digest);
 /* The RFC 9162 root over the signed transactions. */
@@ -173,7 +173,7 @@ struct p2l_path {
     unsigned table;
     int is_there;
     const uint8_t *key;
-    const struct p2l_node *leaf; /* where it ends; NULL in an empty table */
+    const struct p2l_node *leaf; /* where it ends; nullptr in an empty table */
     uint8_t sides[P2L_DEPTH_MAX];
 };
 int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_path *path,
@@ -188,7 +188,7 @@ struct p2l_change {
 int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_change *changes, size_t count);
 /* Puts rows that are not there (fewer than 2^32, no key twice). */
 int p2l_state_insert_all(struct p2l_state *state, unsigned table, const struct p2l_change *rows, size_t count);
-/* Finds the values of many keys; their data is NULL where there is no row. */
+/* Finds the values of many keys; their data is nullptr where there is no row. */
 struct p2l_search {
     const uint8_t *key;
     struct p2l_span value;
@@ -222,18 +222,18 @@ void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t
 /* Frees the rows of a table and keeps their hashes. Afterwards only puts of greater keys, and roots, are meaningful. */
 int p2l_state_hollow(struct p2l_state *state, unsigned table);
 struct p2l_proof {
-    struct p2l_span leaf_key, leaf_value; /* data is NULL for an empty table */
+    struct p2l_span leaf_key, leaf_value; /* data is nullptr for an empty table */
     size_t path_count;
     uint16_t bits[P2L_DEPTH_MAX];
     uint8_t siblings[P2L_DEPTH_MAX][32];
     uint8_t tables[P2L_TABLE_HEIGHT][32];
 };
 void p2l_state_prove(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_proof *proof);
-/* value.data NULL asks for absence. */
+/* value.data nullptr asks for absence. */
 int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key, struct p2l_span value,
                      const struct p2l_proof *proof);
 
-/* NULL for an empty table. */
+/* nullptr for an empty table. */
 const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table);
 struct p2l_cursor {
     const struct p2l_node *waiting[P2L_DEPTH_MAX + 1];
@@ -243,14 +243,14 @@ struct p2l_cursor {
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after);
 int p2l_cursor_next(struct p2l_cursor *cursor, struct p2l_span *key, struct p2l_span *value);
-/* The next row in which two states differ, by a cursor in each, opened alike. The data of a value is NULL where the row is
+/* The next row in which two states differ, by a cursor in each, opened alike. The data of a value is nullptr where the row is
  * not there. What they share is passed over whole. Without p2l_state_hash, a long row that was written back unchanged differs too. */
 int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, struct p2l_span *key, struct p2l_span *was,
                        struct p2l_span *is);
 
 /* Chunks of snapshots (chunks.c). A chunk and each of its rows count P2L_CHUNK_OVERHEAD bytes beside keys and values. */
 enum { P2L_CHUNK_OVERHEAD = 16, P2L_VALUE_SIZE_MAX = 1 << 24 };
-/* The buffer that the chunk after a key (NULL: the first) needs: `limit` at most, unless its one row is larger. 0 if no
+/* The buffer that the chunk after a key (nullptr: the first) needs: `limit` at most, unless its one row is larger. 0 if no
  * row is left. Needs p2l_state_hash before. */
 size_t p2l_chunk_room(const struct p2l_state *state, unsigned table, const uint8_t *after, size_t limit);
 /* Writes that chunk somewhere into the buffer and returns it. `last` gets its last key. */
@@ -272,7 +272,7 @@ struct p2l_movement {
     size_t transaction;
     uint32_t operation;
     uint64_t code, amount;
-    const uint8_t *asset, *source, *target, *controller; /* controller: NULL of a transfer or a crossing */
+    const uint8_t *asset, *source, *target, *controller; /* controller: nullptr of a transfer or a crossing */
     struct p2l_span payment_reference;                   /* of a transfer, or empty */
 };
 struct p2l_movements {

@@ -39,7 +39,7 @@ struct field {
     uint64_t least, most;
 };
 /* One way to encode an operation. Those of a code stand in the order of their rules versions, and end with one whose
- * `fields` is NULL. */
+ * `fields` is nullptr. */
 struct schema {
     const struct field *fields;
     uint32_t rules_version;
@@ -62,31 +62,31 @@ static int order_before(const struct order *one, const struct order *other)
 
 static const struct field *read_field(struct p2l_reader *reader, const struct field *field, struct order *order);
 
-/* The field behind the list's, or NULL. */
+/* The field behind the list's, or nullptr. */
 static const struct field *read_list(struct p2l_reader *reader, const struct field *field)
 {
-    struct order order, previous = {NULL, 0};
+    struct order order, previous = {nullptr, 0};
     size_t at = reader->position;
     uint64_t count;
     if (!p2l_read_array(reader, &count))
-        return NULL;
+        return nullptr;
     if (count < field->least || count > field->most) {
         p2l_refuse(reader, P2L_BAD_FORM, at);
-        return NULL;
+        return nullptr;
     }
     for (uint64_t i = 0; i < count; i++, previous = order) {
         at = reader->position;
-        if (read_field(reader, field + 1, &order) == NULL)
-            return NULL;
+        if (read_field(reader, field + 1, &order) == nullptr)
+            return nullptr;
         if (field->kind == FIELD_ASCENDING_LIST && i > 0 && !order_before(&previous, &order)) {
             p2l_refuse(reader, P2L_BAD_FORM, at);
-            return NULL;
+            return nullptr;
         }
     }
     return field + 1 + field->span;
 }
 
-/* Reads one field, however much is in it. The field behind it, or NULL with the refusal in the reader. As deep as forms
+/* Reads one field, however much is in it. The field behind it, or nullptr with the refusal in the reader. As deep as forms
  * are, three at most. */
 static const struct field *read_field(struct p2l_reader *reader, const struct field *field, struct order *order)
 {
@@ -96,58 +96,58 @@ static const struct field *read_field(struct p2l_reader *reader, const struct fi
     struct order inside;
     uint64_t value;
     uint8_t head;
-    *order = (struct order){NULL, 0};
+    *order = (struct order){nullptr, 0};
     switch (field->kind) {
     case FIELD_BYTES:
         if (!p2l_read_binary(reader, field->least, field->most, &order->bytes))
-            return NULL;
+            return nullptr;
         order->size = (size_t)(reader->data + reader->position - order->bytes);
         return next;
     case FIELD_BYTES_OR_NOTHING:
         if (!p2l_read_binary(reader, 0, field->most, &order->bytes))
-            return NULL;
+            return nullptr;
         order->size = (size_t)(reader->data + reader->position - order->bytes);
         if (order->size != 0 && order->size != field->most)
             break;
         return next;
     case FIELD_NUMBER:
         if (!p2l_read_uint(reader, &value))
-            return NULL;
+            return nullptr;
         if (value < field->least || value > field->most)
             break;
         *order = (struct order){reader->data + at, reader->position - at};
         return next;
     case FIELD_SWITCH:
         if (!p2l_read_head(reader, &head))
-            return NULL;
+            return nullptr;
         if (head != 0xc2 && head != 0xc3) {
             p2l_refuse_type(reader, head);
-            return NULL;
+            return nullptr;
         }
         reader->position++;
         *order = (struct order){reader->data + at, 1};
         return next;
     case FIELD_TEXT:
         if (!p2l_read_text(reader, field->least, field->most, &order->bytes))
-            return NULL;
+            return nullptr;
         order->size = (size_t)(reader->data + reader->position - order->bytes);
         return next;
     case FIELD_POLICY:
-        return p2l_read_policy(reader, &policy) ? next : NULL;
+        return p2l_read_policy(reader, &policy) ? next : nullptr;
     case FIELD_RECORD:
         if (!p2l_read_fields(reader, field->most))
-            return NULL;
+            return nullptr;
         for (uint64_t i = 0; i < field->most; i++) {
             next = read_field(reader, next, i == 0 ? order : &inside);
-            if (next == NULL)
-                return NULL;
+            if (next == nullptr)
+                return nullptr;
         }
         return next;
     default:
         return read_list(reader, field);
     }
     p2l_refuse(reader, P2L_BAD_FORM, at);
-    return NULL;
+    return nullptr;
 }
 
 /* Whether the item between two offsets is zero, false or empty. */
@@ -168,21 +168,21 @@ static int read_fields(struct p2l_reader *reader, const struct schema *schema, s
     for (size_t left = schema->count; left > 0; left--) {
         size_t at = reader->position;
         field = read_field(reader, field, &order);
-        if (field == NULL)
+        if (field == nullptr)
             return 0;
         is_needed |= left <= schema->added && !says_nothing(reader, at);
     }
     return is_needed ? 1 : p2l_refuse(reader, P2L_BAD_FORM, start);
 }
 
-/* Reads `count` fields by the first schema that they fit. NULL leaves the refusal of the last one of that length. */
+/* Reads `count` fields by the first schema that they fit. nullptr leaves the refusal of the last one of that length. */
 static const struct schema *read_by_schemas(struct p2l_reader *reader, const struct schema *schema, uint64_t count,
                                             size_t start)
 {
     const size_t at = reader->position;
     const int refusal = reader->refusal;
     int was_tried = 0;
-    for (; schema->fields != NULL; schema++) {
+    for (; schema->fields != nullptr; schema++) {
         if (schema->count != count)
             continue;
         reader->position = at;
@@ -193,7 +193,7 @@ static const struct schema *read_by_schemas(struct p2l_reader *reader, const str
     }
     if (!was_tried)
         p2l_refuse(reader, P2L_BAD_FORM, start);
-    return NULL;
+    return nullptr;
 }
 
 static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32_t *only_dealings)
@@ -208,10 +208,10 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     at = reader->position;
     if (!p2l_read_uint(reader, &number))
         return 0;
-    if (number >= sizeof SCHEMAS / sizeof *SCHEMAS || SCHEMAS[number] == NULL)
+    if (number >= sizeof SCHEMAS / sizeof *SCHEMAS || SCHEMAS[number] == nullptr)
         return p2l_refuse(reader, P2L_UNKNOWN_OPERATION, at);
     schema = read_by_schemas(reader, SCHEMAS[number], count - 1, start);
-    if (schema == NULL)
+    if (schema == nullptr)
         return 0;
     if (start == row->operations_at)
         row->approved = number == EXECUTE_APPROVED;
@@ -281,7 +281,7 @@ static int grow(void *array, size_t wanted, size_t size)
     void *memory;
     memcpy(&memory, array, sizeof memory);
     memory = p2l_reallocate(memory, wanted * size);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     memcpy(array, &memory, sizeof memory);
     return 1;
@@ -320,7 +320,7 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
 {
     size_t start = reader->position, body_at, body_end, at;
     uint64_t count, valid_until, max_fee;
-    const uint8_t *bytes, *previous = NULL;
+    const uint8_t *bytes, *previous = nullptr;
     struct p2l_row *row;
 
     if (!row_add(columns, &row))
@@ -382,7 +382,7 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
         at = reader->position;
         if (!p2l_read_bytes(reader, 32, &public_key))
             return P2L_MALFORMED;
-        if (previous != NULL && memcmp(public_key, previous, 32) <= 0) {
+        if (previous != nullptr && memcmp(public_key, previous, 32) <= 0) {
             p2l_refuse(reader, P2L_SIGNATURES_UNSORTED, at);
             return P2L_MALFORMED;
         }
@@ -440,7 +440,7 @@ void p2l_columns_free(struct p2l_columns *columns)
     free(columns->ids);
     free(columns->public_keys);
     free(columns->signatures);
-    p2l_columns_init(columns, NULL, 0);
+    p2l_columns_init(columns, nullptr, 0);
 }
 
 /* Offsets are kept in 32 bits. */
@@ -496,7 +496,7 @@ static int read_batch(struct p2l_columns *columns, struct p2l_reader *reader, co
         return P2L_MALFORMED;
     }
     rows_finish(columns);
-    if (digest != NULL)
+    if (digest != nullptr)
         memcpy(columns->digest, digest, 32);
     else
         p2l_sha256_tagged("p2pl.ba1", reader->data + batch_at, batch_end - batch_at, columns->digest);

@@ -377,10 +377,15 @@ def header() -> str:
         "",
         "#ifndef P2L_NUMBERS_H",
         "#define P2L_NUMBERS_H",
+        "",
+        "#include <stdint.h>",
     ]
     for title, members in groups:
-        listed = [f"    {name} = {number}," for name, number in members.items()]
+        # In C23, one member beyond int would give all members of its enumeration an unsigned type of 64 bits.
+        wide = {name: number for name, number in members.items() if not -(2**31) <= number < 2**31}
+        listed = [f"    {name} = {number}," for name, number in members.items() if name not in wide]
         lines += ["", f"/* {title}. */", "enum {", *listed, "};"]
+        lines += [f"static constexpr uint64_t {name} = {number};" for name, number in wide.items()]
     lines += ["", "/* The refusals that bear no surcharge. */"]
     for name, reasons in ("FREE_REFUSALS", FREE_REFUSALS), ("FREE_TRADING_REFUSALS", FREE_TRADING_REFUSALS):
         lines.append(f"#define {name} {', '.join(str(int(reason)) for reason in reasons)}")

@@ -48,7 +48,7 @@ def header(operations: Mapping[int, type[Operation]]) -> str:
             lines.append(f"static const struct field {name}[] = {{")
             lines += [*(line for shape in schema.shapes for line in c_fields(shape)), "};"]
             entries.append(f"{{{name}, {schema.rules_version}, {len(schema.shapes)}, {schema.added}}}")
-        lines.append(f"static const struct schema SCHEMAS_{code}[] = {{{', '.join(entries)}, {{NULL, 0, 0, 0}}}};")
+        lines.append(f"static const struct schema SCHEMAS_{code}[] = {{{', '.join(entries)}, {{nullptr, 0, 0, 0}}}};")
     lines += ["", "static const struct schema *const SCHEMAS[] = {"]
     lines += [f"    [{code}] = SCHEMAS_{code}," for code in sorted(operations)]
     return "\n".join([*lines, "};", "", "#endif", ""])

@@ -99,7 +99,7 @@ def emulated(name: str) -> Emulated:
             (folder / file).write_text(source)
         (folder / "level.c").write_text(LEVEL.format(kernels))
         files = [*folder.rglob("*.c"), *(next(NATIVE.rglob(f"{one}.c")) for one in WITH_THEM)]
-        options = ["-std=c11", "-O1", "-mavx2", "-mfma", "-mbmi2", "-DP2L_DEBUG", "-Wno-psabi", "-fPIC", "-shared"]
+        options = ["-std=c23", "-O1", "-mavx2", "-mfma", "-mbmi2", "-DP2L_DEBUG", "-Wno-psabi", "-fPIC", "-shared"]
         library = folder / "emulated.so"
         includes = [f"-I{one}" for one in (folder, NATIVE, HERE)]  # the patched header comes first
         subprocess.run([compiler, *options, *includes, "-o", library, *files], check=True)

@@ -52,7 +52,7 @@ def test_kernels_are_chosen_by_the_features_that_they_need(tmp_path: Path, proce
     assert saved in source
     source = source.replace(saved, "a = 0xff;")
     (tmp_path / "dispatch.c").write_text(ASKED.format(features=features) + source + NODES)
-    compile_it = ["gcc", "-std=c11", "-fPIC", f"-I{NATIVE}"]
+    compile_it = ["gcc", "-std=c23", "-fPIC", f"-I{NATIVE}"]
     subprocess.run([*compile_it, "-c", "dispatch.c", "-o", "dispatch.o"], cwd=tmp_path, check=True)
     # The kernels are names alone here.
     needed = subprocess.run(["nm", "-u", "dispatch.o"], cwd=tmp_path, check=True, capture_output=True, text=True)

@@ -187,7 +187,7 @@ def program(tmp_path_factory):
     (folder / "generated" / "operation_schemas.h").write_text(header(MADE_UP))
     (folder / "program.c").write_text(PROGRAM)
     parts = (NATIVE / "messagepack.c", NATIVE / "allocator.c")
-    subprocess.run(["gcc", "-std=c11", f"-I{NATIVE}", "program.c", *parts, "-o", "program"], cwd=folder, check=True)
+    subprocess.run(["gcc", "-std=c23", f"-I{NATIVE}", "program.c", *parts, "-o", "program"], cwd=folder, check=True)
     return folder / "program"
 
 

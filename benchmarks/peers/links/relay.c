@@ -14,7 +14,6 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -83,7 +82,7 @@ static void add_stream(Link *link, int socket) {
 
 /* If nobody listens at the link's port, the caller's connection is closed. */
 static void accept_connection(Link *link) {
-    int caller = accept(link->listener, NULL, NULL);
+    int caller = accept(link->listener, nullptr, nullptr);
     if (caller < 0) fail("relay: accept");
     int callee = socket(AF_INET, SOCK_STREAM, 0);
     if (callee < 0) fail("relay: socket");
@@ -110,7 +109,7 @@ static int64_t age_us(struct msghdr *message) {
 
 static void read_chunk(Stream *stream) {
     static char data[READ_BYTES];
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct timespec))];
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct timespec))];
     struct iovec buffer = {data, sizeof data};
     struct msghdr message = {
         .msg_iov = &buffer, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
@@ -185,7 +184,7 @@ static bool serve(void) {
     }
     int64_t now_us = clock_us(CLOCK_MONOTONIC), wait_us = next_us > now_us ? next_us - now_us : 0;
     struct timespec timeout = {.tv_sec = wait_us / 1000000, .tv_nsec = wait_us % 1000000 * 1000};
-    if (ppoll(polls, 1 + link_count + stream_count, next_us == INT64_MAX ? NULL : &timeout, NULL) < 0)
+    if (ppoll(polls, 1 + link_count + stream_count, next_us == INT64_MAX ? nullptr : &timeout, nullptr) < 0)
         fail("relay: ppoll");
     for (int index = 0; index < stream_count; index++) {
         if (stream_polls[index].events & POLLIN && stream_polls[index].revents) read_chunk(&streams[index]);

@@ -29,7 +29,7 @@ cdef extern from "state/pages.h" nogil:
 
 cdef extern from "<unistd.h>" nogil:
     """
-    static _Thread_local size_t thread_calls, calls_begun_before;
+    static thread_local size_t thread_calls, calls_begun_before;
     """
     size_t thread_calls  # This thread's nested calls.
     size_t calls_begun_before  # The cache's `calls_begun` when the outermost of them began.

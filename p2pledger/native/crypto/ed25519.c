@@ -119,7 +119,7 @@ static uint16_t point_of(const struct batch *b, size_t key, int shifted)
     const size_t base = b->keys + b->count;
     if (key == b->keys)
         return (uint16_t)(base + (size_t)shifted);
-    if (b->few && b->blocks[b->first_multiple / P2L_BLOCK_POINTS + key] != NULL)
+    if (b->few && b->blocks[b->first_multiple / P2L_BLOCK_POINTS + key] != nullptr)
         return (uint16_t)(b->first_multiple + P2L_BLOCK_POINTS * key + (shifted ? P2L_BLOCK_POINTS / 2 : 0));
     return (uint16_t)(shifted ? base + 2 + key : key);
 }
@@ -237,7 +237,7 @@ static void number_keys(struct batch *b, const uint8_t *public_keys, const uint6
  * kept. */
 static void make_points(struct batch *b)
 {
-    uint64_t (*shifted)[P2L_AFFINE_WORDS] = b->count <= HALVED_MOST ? b->points + b->keys + b->count + 2 : NULL;
+    uint64_t (*shifted)[P2L_AFFINE_WORDS] = b->count <= HALVED_MOST ? b->points + b->keys + b->count + 2 : nullptr;
     size_t wanted = 0;
     if (b->kernels == p2l_ed25519_kernels())
         p2l_ed25519_keys_find(b->kernels, b->encodings, b->keys, b->points, shifted, b->known);
@@ -251,7 +251,7 @@ static void make_points(struct batch *b)
     b->kernels->decompress(b->encodings, b->wanted, wanted, b->points, b->valid);
     for (size_t i = 0; i < b->keys; i++)
         if (b->known[i] == P2L_KEY_AGAIN && b->valid[i])
-            p2l_ed25519_keys_keep(b->kernels, b->encodings[i], b->points[i], NULL);
+            p2l_ed25519_keys_keep(b->kernels, b->encodings[i], b->points[i], nullptr);
 }
 
 /* Multiplies the points of keys by 2^128 that come often, or all of which it is not known yet if they are few, and says
@@ -303,8 +303,8 @@ static int verify_slice(const uint8_t *public_keys, const uint8_t *signatures, c
     if (count < b.kernels->least)
         b.kernels = &p2l_ed25519_portable;
     int random = p2l_random(seed, sizeof seed);
-    memory = p2l_allocate(lay_out_batch(&b, NULL) + 64);
-    if (memory == NULL)
+    memory = p2l_allocate(lay_out_batch(&b, nullptr) + 64);
+    if (memory == nullptr)
         return P2L_NO_MEMORY;
     lay_out_batch(&b, p2l_on_cache_line(memory));
     memcpy(secret, seed + 64, sizeof secret);
@@ -335,13 +335,13 @@ static int verify_slice(const uint8_t *public_keys, const uint8_t *signatures, c
         return P2L_OK;
     }
     b.halved = shift_keys(&b);
-    b.few = b.halved && count <= FEW_MOST && b.kernels->climb != NULL;
+    b.few = b.halved && count <= FEW_MOST && b.kernels->climb != nullptr;
     const size_t key_terms = (b.halved ? 2 : 1) * (b.keys + 1), terms = key_terms + pending;
     if (!b.few)
         p2l_sum_plan(&b.sum, b.kernels, b.halved ? 0 : key_terms, b.halved ? terms : pending);
     b.sum.blocks = b.blocks;
-    sum_memory = p2l_allocate(lay_out_sum(&b, terms, NULL) + 64);
-    if (sum_memory == NULL) {
+    sum_memory = p2l_allocate(lay_out_sum(&b, terms, nullptr) + 64);
+    if (sum_memory == nullptr) {
         free(memory);
         return P2L_NO_MEMORY;
     }

@@ -56,10 +56,10 @@ struct p2l_ed25519_kernels {
     /* For each lane i: sums[i] = sum over j of (j + 1) buckets[i x count + j], in radix 2^51. */
     void (*reduce)(const uint64_t (*buckets)[P2L_POINT_WORDS], size_t count, uint64_t (*sums)[P2L_POINT_WORDS]);
     /* For each lane i and each j from count - 1 down to 0: sums[i] = 2^(lanes / 4) sums[i] + buckets[j x lanes + i]. The sums
-     * begin at zero in the `first` call, and in the last, for which there are no buckets, they come out in radix 2^51. NULL
+     * begin at zero in the `first` call, and in the last, for which there are no buckets, they come out in radix 2^51. nullptr
      * where there are fewer than four lanes. */
     void (*climb)(const uint64_t (*buckets)[P2L_POINT_WORDS], size_t count, int first, uint64_t (*sums)[P2L_POINT_WORDS]);
-    /* For each lane i: the multiples 1, 3, 5 .. 63 of points[i] to tables[i]. NULL as before. */
+    /* For each lane i: the multiples 1, 3, 5 .. 63 of points[i] to tables[i]. nullptr as before. */
     void (*multiples)(const uint64_t *const *points, uint64_t (*const *tables)[P2L_AFFINE_WORDS]);
     /* table[w x 2^(width - 1) + d - 1] = d 2^(width x w) times the point, for each window w of 256 bits and each digit d from 1
      * to 2^(width - 1). The width is 4 or 8. */
@@ -115,14 +115,14 @@ static inline uint16_t *p2l_append_digits(uint16_t *next, const uint64_t scalar[
 
 /* One allocation is cut into arrays in two passes: the first only measures. */
 struct p2l_arena {
-    uint8_t *base; /* on a cache line; NULL while measuring */
+    uint8_t *base; /* on a cache line; nullptr while measuring */
     size_t used;
 };
 
 /* The next `count` items, on a cache line of their own. */
 static inline void *p2l_take(struct p2l_arena *arena, size_t count, size_t size)
 {
-    void *place = arena->base != NULL ? arena->base + arena->used : NULL;
+    void *place = arena->base != nullptr ? arena->base + arena->used : nullptr;
     arena->used += (count * size + 63) / 64 * 64;
     return place;
 }
@@ -171,14 +171,14 @@ extern const uint64_t p2l_ed25519_base_shifted[P2L_AFFINE_WORDS];
 /* Keys that come again (ed25519_keys.c), by what is known of them: a key met for the first time, or met before; one of which
  * the point is kept, or that has come so often that the shifted point pays, too; and one of which both are kept. */
 enum { P2L_KEY_NEW, P2L_KEY_AGAIN, P2L_KEY_POINT, P2L_KEY_FREQUENT, P2L_KEY_SHIFTED };
-/* Writes what is known of each key, and its points if they are. shifted: NULL if nobody wants them. */
+/* Writes what is known of each key, and its points if they are. shifted: nullptr if nobody wants them. */
 void p2l_ed25519_keys_find(const struct p2l_ed25519_kernels *kernels, const uint8_t *const *keys, size_t count,
                            uint64_t (*points)[P2L_AFFINE_WORDS], uint64_t (*shifted)[P2L_AFFINE_WORDS], uint8_t *known);
-/* Keeps the points of a key that was met before; shifted may be NULL. */
+/* Keeps the points of a key that was met before; shifted may be nullptr. */
 void p2l_ed25519_keys_keep(const struct p2l_ed25519_kernels *kernels, const uint8_t key[32],
                            const uint64_t point[P2L_AFFINE_WORDS], const uint64_t shifted[P2L_AFFINE_WORDS]);
 /* The odd multiples up to 63 of keys that come very often, and of 2^128 times them (ed25519_multiples.c): each multiples[i]
- * is a block of both, or NULL, as for keys that are not valid. They have to be given back. */
+ * is a block of both, or nullptr, as for keys that are not valid. They have to be given back. */
 void p2l_ed25519_multiples_borrow(const struct p2l_ed25519_kernels *kernels, const uint8_t *const *keys,
                                   const uint8_t *valid, size_t count, const uint64_t (*points)[P2L_AFFINE_WORDS],
                                   const uint64_t (*shifted)[P2L_AFFINE_WORDS], p2l_block *multiples);

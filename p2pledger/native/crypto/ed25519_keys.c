@@ -29,7 +29,7 @@ struct kept {
 /* Some 4.8 MB, of which the system gives what is touched. */
 static struct {
     atomic_flag busy;
-    const struct p2l_ed25519_kernels *kernels; /* those that made the points; NULL before the first key */
+    const struct p2l_ed25519_kernels *kernels; /* those that made the points; nullptr before the first key */
     uint64_t secret[4];
     unsigned turn; /* where the search for the least visited place begins */
     struct mark marks[SETS][PLACES];
@@ -54,7 +54,7 @@ static int enter(const struct p2l_ed25519_kernels *kernels)
         return 0;
     if (table.kernels != kernels) {
         memset(table.marks, 0, sizeof table.marks);
-        if (table.kernels == NULL && !p2l_random((uint8_t *)table.secret, sizeof table.secret)) {
+        if (table.kernels == nullptr && !p2l_random((uint8_t *)table.secret, sizeof table.secret)) {
             atomic_flag_clear_explicit(&table.busy, memory_order_release);
             return 0;
         }
@@ -132,7 +132,7 @@ void p2l_ed25519_keys_find(const struct p2l_ed25519_kernels *kernels, const uint
             known[item] = mark->known;
             if (mark->known >= P2L_KEY_POINT)
                 memcpy(points[item], kept->point, sizeof kept->point);
-            if (mark->known == P2L_KEY_SHIFTED && shifted != NULL)
+            if (mark->known == P2L_KEY_SHIFTED && shifted != nullptr)
                 memcpy(shifted[item], kept->shifted, sizeof kept->shifted);
             else if (mark->known == P2L_KEY_POINT && mark->visits >= FREQUENT)
                 known[item] = P2L_KEY_FREQUENT;
@@ -152,10 +152,10 @@ void p2l_ed25519_keys_keep(const struct p2l_ed25519_kernels *kernels, const uint
         struct kept *kept = &table.kept[set][place];
         memcpy(kept->key, key, sizeof kept->key);
         memcpy(kept->point, point, sizeof kept->point);
-        if (shifted != NULL)
+        if (shifted != nullptr)
             memcpy(kept->shifted, shifted, sizeof kept->shifted);
         if (table.marks[set][place].known != P2L_KEY_SHIFTED)
-            table.marks[set][place].known = shifted != NULL ? P2L_KEY_SHIFTED : P2L_KEY_POINT;
+            table.marks[set][place].known = shifted != nullptr ? P2L_KEY_SHIFTED : P2L_KEY_POINT;
     }
     leave();
 }

@@ -50,8 +50,7 @@ static const uint64_t TWO[5] = {2};
 #ifndef ONE_IN_RECORDS
 #define ONE_IN_RECORDS 1
 #endif
-static const uint64_t NEUTRAL_AFFINE[P2L_AFFINE_WORDS] __attribute__((aligned(64))) = {ONE_IN_RECORDS, 0, 0, 0, 0,
-                                                                                       ONE_IN_RECORDS};
+alignas(64) static const uint64_t NEUTRAL_AFFINE[P2L_AFFINE_WORDS] = {ONE_IN_RECORDS, 0, 0, 0, 0, ONE_IN_RECORDS};
 
 /* Records --------------------------------------------------------------------------------------------------------- */
 
@@ -318,7 +317,8 @@ static void LEVEL(decompress)(const uint8_t *const *encodings, const uint32_t *i
 {
     for (size_t first = 0; first < count; first += PAIR * LANES) {
         const uint8_t *from[PAIR * LANES];
-        uint64_t spare[P2L_AFFINE_WORDS] __attribute__((aligned(64))), *rows[PAIR * LANES];
+        alignas(64) uint64_t spare[P2L_AFFINE_WORDS];
+        uint64_t *rows[PAIR * LANES];
         affine found[PAIR];
         unsigned good[PAIR];
         for (size_t i = 0; i < PAIR * LANES; i++) {
@@ -366,7 +366,8 @@ static void LEVEL(shift)(const uint64_t (*points)[P2L_AFFINE_WORDS], const uint3
 {
     for (size_t first = 0; first < count; first += PAIR * LANES) {
         const uint64_t *from[PAIR * LANES];
-        uint64_t spare[P2L_AFFINE_WORDS] __attribute__((aligned(64))), *rows[PAIR * LANES];
+        alignas(64) uint64_t spare[P2L_AFFINE_WORDS];
+        uint64_t *rows[PAIR * LANES];
         point p[PAIR];
         fe z[PAIR], inverse[PAIR];
         for (size_t i = 0; i < PAIR * LANES; i++) {
@@ -414,7 +415,8 @@ static void LEVEL(fill)(const p2l_block *blocks, const uint16_t *entries, const 
     for (size_t first = 0; first < count; first += LANES) {
         const uint16_t *next[LANES];
         uint32_t left[LANES], longest = 0;
-        uint64_t spare[P2L_POINT_WORDS] __attribute__((aligned(64))), *rows[LANES];
+        alignas(64) uint64_t spare[P2L_POINT_WORDS];
+        uint64_t *rows[LANES];
         point sum;
         for (size_t i = 0; i < LANES; i++) {
             const struct p2l_task *task = &tasks[first + i < count ? first + i : first];
@@ -607,8 +609,8 @@ static inline void signed_digits(int8_t digits[64], const uint64_t scalar[4])
 static void LEVEL(verify_each)(const uint64_t *const *keys, const uint64_t *const *nonces, const uint64_t (*k)[4],
                                const uint64_t (*s)[4], size_t count, uint8_t *verdicts)
 {
-    uint64_t multiples[9][LANES][P2L_POINT_WORDS] __attribute__((aligned(64)));
-    uint64_t base[9][P2L_AFFINE_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t multiples[9][LANES][P2L_POINT_WORDS];
+    alignas(64) uint64_t base[9][P2L_AFFINE_WORDS];
     int8_t k_digits[LANES][64], s_digits[LANES][64];
     const uint64_t *from[LANES];
     uint64_t *rows[LANES];
@@ -755,8 +757,8 @@ const struct p2l_ed25519_kernels LEVEL(p2l_ed25519) = {
     LEVEL(climb),
     LEVEL(multiples),
 #else
-    NULL,
-    NULL,
+    nullptr,
+    nullptr,
 #endif
     LEVEL(windows),
     LEVEL(verify_each),

@@ -25,7 +25,7 @@ static struct {
     const struct p2l_ed25519_kernels *kernels;
     uint64_t secret[4];
     struct place places[SETS * PLACES];
-    uint64_t multiples[SETS * PLACES][P2L_BLOCK_POINTS][P2L_AFFINE_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t multiples[SETS * PLACES][P2L_BLOCK_POINTS][P2L_AFFINE_WORDS];
 } table = {.busy = ATOMIC_FLAG_INIT};
 
 static int enter(const struct p2l_ed25519_kernels *kernels)
@@ -36,7 +36,7 @@ static int enter(const struct p2l_ed25519_kernels *kernels)
         return 1;
     for (size_t i = 0; i < SETS * PLACES; i++)
         table.places[i].uses = table.places[i].made = 0;
-    if (table.kernels == NULL && !p2l_random((uint8_t *)table.secret, sizeof table.secret)) {
+    if (table.kernels == nullptr && !p2l_random((uint8_t *)table.secret, sizeof table.secret)) {
         atomic_flag_clear_explicit(&table.busy, memory_order_release);
         return 0;
     }
@@ -49,19 +49,19 @@ static int lent(const struct place *place)
     return atomic_load_explicit(&place->borrowed, memory_order_acquire) != 0;
 }
 
-/* The place of a key in its set, which may have just become its own; NULL if it has none. */
+/* The place of a key in its set, which may have just become its own; nullptr if it has none. */
 static struct place *place_of(struct place places[PLACES], const uint8_t key[32])
 {
-    struct place *least = NULL;
+    struct place *least = nullptr;
     for (size_t i = 0; i < PLACES; i++) {
         if (places[i].uses > 0 && memcmp(places[i].key, key, 32) == 0) {
             places[i].uses += places[i].uses < USES_MAX;
             return &places[i];
         }
-        if (!lent(&places[i]) && (least == NULL || places[i].uses < least->uses))
+        if (!lent(&places[i]) && (least == nullptr || places[i].uses < least->uses))
             least = &places[i];
     }
-    if (least != NULL && least->uses <= 1) {
+    if (least != nullptr && least->uses <= 1) {
         memcpy(least->key, key, 32);
         least->uses = 1;
         least->made = 0;
@@ -69,7 +69,7 @@ static struct place *place_of(struct place places[PLACES], const uint8_t key[32]
     }
     for (size_t i = 0; i < PLACES; i++)
         places[i].uses -= places[i].uses > 1;
-    return NULL;
+    return nullptr;
 }
 
 void p2l_ed25519_multiples_borrow(const struct p2l_ed25519_kernels *kernels, const uint8_t *const *keys,
@@ -91,8 +91,8 @@ void p2l_ed25519_multiples_borrow(const struct p2l_ed25519_kernels *kernels, con
 #endif
     }
     for (size_t i = 0; i < count; i++) {
-        struct place *place = valid[i] ? place_of(sets[i], keys[i]) : NULL;
-        if (place == NULL)
+        struct place *place = valid[i] ? place_of(sets[i], keys[i]) : nullptr;
+        if (place == nullptr)
             continue;
         uint64_t (*const own)[P2L_AFFINE_WORDS] = table.multiples[place - table.places];
         if (place->made) {
@@ -119,7 +119,7 @@ void p2l_ed25519_multiples_borrow(const struct p2l_ed25519_kernels *kernels, con
 void p2l_ed25519_multiples_return(const p2l_block *multiples, size_t count)
 {
     for (size_t i = 0; i < count; i++)
-        if (multiples[i] != NULL) {
+        if (multiples[i] != nullptr) {
             const size_t place = (size_t)((const uint64_t(*)[P2L_BLOCK_POINTS][P2L_AFFINE_WORDS])multiples[i] - table.multiples);
             atomic_fetch_sub_explicit(&table.places[place].borrowed, 1, memory_order_release);
         }

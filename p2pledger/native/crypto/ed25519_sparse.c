@@ -20,8 +20,8 @@ struct digit {
 struct room {
     uint32_t counts[PARTS * BUCKETS];
     struct p2l_task tasks[BUCKETS], sorted[BUCKETS];
-    uint64_t buckets[BUCKETS][P2L_POINT_WORDS] __attribute__((aligned(64)));
-    uint64_t sums[P2L_LANES_MAX][P2L_POINT_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t buckets[BUCKETS][P2L_POINT_WORDS];
+    alignas(64) uint64_t sums[P2L_LANES_MAX][P2L_POINT_WORDS];
 };
 
 size_t p2l_ed25519_few_room(size_t terms)
@@ -115,7 +115,7 @@ void p2l_ed25519_sum_few(const struct p2l_ed25519_kernels *kernels, const p2l_bl
         kernels->climb((const uint64_t(*)[P2L_POINT_WORDS])room->buckets, BUCKETS / kernels->lanes, part == PARTS - 1,
                        room->sums);
     }
-    kernels->climb(NULL, 0, 0, room->sums);
+    kernels->climb(nullptr, 0, 0, room->sums);
 
     /* Lane i has the digit 2 (i % 4) + 1, and the place i / 4 of those that are climbed in one step: its sum counts once for
      * each power of two in these. */

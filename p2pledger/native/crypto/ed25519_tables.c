@@ -27,8 +27,8 @@ static struct {
     int has_base;
     uint32_t prefixes[KEYS]; /* of the keys, so that a search reads little memory */
     uint8_t uses[KEYS], built[KEYS], keys[KEYS][32];
-    uint64_t base[BASE_RECORDS][P2L_AFFINE_WORDS] __attribute__((aligned(64)));
-    uint64_t tables[KEYS][KEY_RECORDS][P2L_AFFINE_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t base[BASE_RECORDS][P2L_AFFINE_WORDS];
+    alignas(64) uint64_t tables[KEYS][KEY_RECORDS][P2L_AFFINE_WORDS];
 } cache = {.busy = ATOMIC_FLAG_INIT};
 
 /* Counts a use of the key, and returns its place; KEYS if it has none. */
@@ -41,7 +41,7 @@ static size_t count_use(const uint8_t key[32])
             return place;
         }
     const uint8_t *const unused = memchr(cache.uses, 0, KEYS);
-    if (unused == NULL) {
+    if (unused == nullptr) {
         for (size_t place = 0; place < KEYS; place++)
             cache.uses[place]--;
         return KEYS;
@@ -57,7 +57,7 @@ static size_t count_use(const uint8_t key[32])
 /* Builds the table of a place. A key that is not a point gets none, and its count starts again. */
 static void build(size_t place)
 {
-    uint64_t points[2][P2L_AFFINE_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t points[2][P2L_AFFINE_WORDS];
     const uint8_t *const key = cache.keys[place];
     const uint32_t item = 0;
     cache.kernels->decompress(&key, &item, 1, points, &cache.built[place]);
@@ -97,8 +97,8 @@ static void sum_group(const size_t *places, const uint8_t *signatures, const uin
     p2l_block blocks[(BASE_RECORDS + P2L_LANES_MAX * KEY_RECORDS) / P2L_BLOCK_POINTS];
     uint16_t entries[P2L_LANES_MAX * MAX_DIGITS], *end = entries;
     struct p2l_task tasks[P2L_LANES_MAX];
-    uint64_t buckets[P2L_LANES_MAX][P2L_POINT_WORDS] __attribute__((aligned(64)));
-    uint64_t sums[P2L_LANES_MAX][P2L_POINT_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t buckets[P2L_LANES_MAX][P2L_POINT_WORDS];
+    alignas(64) uint64_t sums[P2L_LANES_MAX][P2L_POINT_WORDS];
 
     for (size_t record = 0; record < BASE_RECORDS; record += P2L_BLOCK_POINTS)
         blocks[record / P2L_BLOCK_POINTS] = (p2l_block)(cache.base + record);

@@ -28,7 +28,7 @@ static void commit(struct p2l_multiplier *multiplier, const struct argument *p, 
         else
             scalars[P2L_H_VECTOR + i] = p2l_scalar_multiply(p->b[opposite], p->h_factors[i]);
     }
-    p2l_multiplier_sum(multiplier, NULL, NULL, 0, scalars, P2L_GENERATORS, total);
+    p2l_multiplier_sum(multiplier, nullptr, nullptr, 0, scalars, P2L_GENERATORS, total);
     p2l_ristretto_encode(total, point);
 }
 

@@ -60,22 +60,22 @@ static void merkle_push(struct p2l_merkle *tree, const uint8_t hash[32])
     tree->count++;
 }
 
-/* The split at the largest power of two puts the full subtrees side by side, largest first, and `rest` (or NULL) right
+/* The split at the largest power of two puts the full subtrees side by side, largest first, and `rest` (or nullptr) right
  * of them; folding them from the right gives the root. */
 static void merkle_finish(const struct p2l_merkle *tree, const uint8_t *rest, uint8_t root[32])
 {
-    if (rest == NULL && tree->count == 0) {
+    if (rest == nullptr && tree->count == 0) {
         struct p2l_sha256 hash;
         p2l_sha256_init(&hash);
         p2l_sha256_final(&hash, root);
         return;
     }
-    if (rest != NULL)
+    if (rest != nullptr)
         memcpy(root, rest, 32);
     for (int height = 0; height < 64; height++) {
         if (!(tree->count >> height & 1))
             continue;
-        if (rest == NULL)
+        if (rest == nullptr)
             memcpy(root, tree->stack[height], 32);
         else
             p2l_merkle_node(tree->stack[height], root, root);
@@ -105,7 +105,7 @@ void p2l_merkle_root(const struct p2l_span *leaves, size_t count, uint8_t root[3
     }
     p2l_merkle_leaves(leaves, count, hashes);
     run_raise(hashes, count);
-    merkle_finish(&runs, count > 0 ? hashes : NULL, root);
+    merkle_finish(&runs, count > 0 ? hashes : nullptr, root);
 }
 
 /* The same over the signed transactions of columns, without a list of them. */
@@ -125,7 +125,7 @@ void p2l_columns_root(const struct p2l_columns *columns, uint8_t root[32])
         if (some == RUN)
             merkle_push(&runs, hashes);
     } while (some == RUN);
-    merkle_finish(&runs, some > 0 ? hashes : NULL, root);
+    merkle_finish(&runs, some > 0 ? hashes : nullptr, root);
 }
 
 size_t p2l_merkle_path(uint8_t *hashes, size_t count, size_t index, uint8_t *path)
@@ -203,5 +203,5 @@ void p2l_receipts_root(const uint8_t *ids, const uint8_t *codes, size_t count, u
         }
     }
     run_raise(hashes, filled);
-    merkle_finish(&runs, filled > 0 ? hashes : NULL, root);
+    merkle_finish(&runs, filled > 0 ? hashes : nullptr, root);
 }

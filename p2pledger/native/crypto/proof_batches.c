@@ -13,7 +13,7 @@
 #include "crypto/proofs.h"
 
 enum { SLICE = 512 }; /* proofs in one sum */
-_Static_assert(SLICE * P2L_PROOF_POINTS <= P2L_MULTIPLIER_POINTS, "the points of a slice fit in a multiplier");
+static_assert(SLICE * P2L_PROOF_POINTS <= P2L_MULTIPLIER_POINTS, "the points of a slice fit in a multiplier");
 
 struct item {
     struct p2l_equations proof;
@@ -209,8 +209,8 @@ int p2l_proofs_verify(const uint8_t *kinds, const struct p2l_span *proofs, size_
     int status = P2L_OK;
     if (count == 0)
         return P2L_OK;
-    uint8_t *const memory = p2l_allocate(lay_out(&b, slice, NULL) + 64);
-    if (memory == NULL)
+    uint8_t *const memory = p2l_allocate(lay_out(&b, slice, nullptr) + 64);
+    if (memory == nullptr)
         return P2L_NO_MEMORY;
     lay_out(&b, slice, p2l_on_cache_line(memory));
     memset(flags, 0, count);

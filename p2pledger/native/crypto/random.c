@@ -29,8 +29,8 @@ int p2l_random(uint8_t *bytes, size_t size)
     return 1;
 #else
     FILE *source = fopen("/dev/urandom", "rb");
-    size_t got = source != NULL ? fread(bytes, 1, size, source) : 0;
-    if (source != NULL)
+    size_t got = source != nullptr ? fread(bytes, 1, size, source) : 0;
+    if (source != nullptr)
         fclose(source);
     return got == size;
 #endif

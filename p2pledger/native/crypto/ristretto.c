@@ -63,8 +63,8 @@ static struct p2l_generator_tables *build_tables(const struct p2l_ed25519_kernel
 {
     const size_t copies = DIGITS / kernels->lanes, count = 2 * TABLE_RECORDS + copies * VECTORS;
     struct p2l_generator_tables *const tables = p2l_allocate(sizeof *tables + 64 + count * 8 * P2L_AFFINE_WORDS);
-    if (tables == NULL)
-        return NULL;
+    if (tables == nullptr)
+        return nullptr;
     uint64_t (*const records)[P2L_AFFINE_WORDS] = (void *)p2l_on_cache_line((uint8_t *)(tables + 1));
     uint64_t (*const vectors)[P2L_AFFINE_WORDS] = records + 2 * TABLE_RECORDS;
     const uint8_t *encodings[P2L_GENERATORS];
@@ -88,20 +88,20 @@ static struct p2l_generator_tables *build_tables(const struct p2l_ed25519_kernel
     return tables;
 }
 
-/* NULL if memory ran out. Threads that come first at the same time each build the tables, and one set is kept. */
+/* nullptr if memory ran out. Threads that come first at the same time each build the tables, and one set is kept. */
 static const struct p2l_generator_tables *tables_of(const struct p2l_ed25519_kernels *kernels)
 {
     static _Atomic(const struct p2l_generator_tables *) all;
     const struct p2l_generator_tables *first = atomic_load(&all);
-    struct p2l_generator_tables *built = NULL;
+    struct p2l_generator_tables *built = nullptr;
     do {
-        for (const struct p2l_generator_tables *tables = first; tables != NULL; tables = tables->next)
+        for (const struct p2l_generator_tables *tables = first; tables != nullptr; tables = tables->next)
             if (tables->kernels == kernels) {
                 free(built);
                 return tables;
             }
-        if (built == NULL && (built = build_tables(kernels)) == NULL)
-            return NULL;
+        if (built == nullptr && (built = build_tables(kernels)) == nullptr)
+            return nullptr;
         built->next = first;
     } while (!atomic_compare_exchange_strong(&all, &first, built));
     return built;
@@ -110,7 +110,7 @@ static const struct p2l_generator_tables *tables_of(const struct p2l_ed25519_ker
 int p2l_ristretto_generators(uint8_t *encodings)
 {
     const struct p2l_generator_tables *const tables = tables_of(p2l_ed25519_kernels());
-    if (tables == NULL)
+    if (tables == nullptr)
         return P2L_NO_MEMORY;
     memcpy(encodings, tables->encodings, sizeof tables->encodings);
     return P2L_OK;
@@ -132,8 +132,8 @@ static void add_entries(const struct p2l_ed25519_kernels *kernels, const p2l_blo
 {
     const size_t lanes = kernels->lanes;
     struct p2l_task tasks[P2L_LANES_MAX];
-    uint64_t buckets[P2L_LANES_MAX][P2L_POINT_WORDS] __attribute__((aligned(64)));
-    uint64_t sums[P2L_LANES_MAX + 1][P2L_POINT_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t buckets[P2L_LANES_MAX][P2L_POINT_WORDS];
+    alignas(64) uint64_t sums[P2L_LANES_MAX + 1][P2L_POINT_WORDS];
     if (count == 0)
         return;
     for (uint32_t lane = 0; lane < lanes; lane++) {
@@ -152,7 +152,8 @@ static void add_vectors(const struct p2l_generator_tables *tables, struct p2l_ve
 {
     const size_t lanes = tables->kernels->lanes;
     uint32_t places[P2L_LANES_MAX][BUCKETS + 1] = {{0}}, starts[P2L_LANES_MAX], placed = 0;
-    uint64_t sums[P2L_LANES_MAX][P2L_POINT_WORDS] __attribute__((aligned(64))), sum[P2L_POINT_WORDS] = {0};
+    alignas(64) uint64_t sums[P2L_LANES_MAX][P2L_POINT_WORDS];
+    uint64_t sum[P2L_POINT_WORDS] = {0};
     /* Adding 128 to every digit makes them unsigned. */
     for (size_t i = 0; i < count; i++) {
         uint64_t carry = 0;
@@ -220,8 +221,8 @@ int p2l_multiplier_open(struct p2l_multiplier *m, size_t points)
 {
     p2l_sum_plan(&m->sum, p2l_ed25519_kernels(), points + 1, 0);
     m->tables = tables_of(m->sum.kernels);
-    m->memory = m->tables != NULL ? p2l_allocate(lay_out(m, points, NULL) + 64) : NULL;
-    if (m->memory == NULL)
+    m->memory = m->tables != nullptr ? p2l_allocate(lay_out(m, points, nullptr) + 64) : nullptr;
+    if (m->memory == nullptr)
         return P2L_NO_MEMORY;
     lay_out(m, points, p2l_on_cache_line(m->memory));
     for (size_t first = 0; first < points; first += P2L_BLOCK_POINTS)
@@ -265,7 +266,7 @@ static int decode_block(const struct p2l_ed25519_kernels *kernels, const uint8_t
     for (size_t i = 0; i < count; i++)
         encodings[i] = points + 32 * i;
     kernels->decode(encodings, count, records, valid);
-    return memchr(valid, 0, count) == NULL;
+    return memchr(valid, 0, count) == nullptr;
 }
 
 static int decode_singly(const uint8_t *encodings, size_t count, uint64_t (*points)[P2L_POINT_WORDS])
@@ -288,7 +289,7 @@ int p2l_ristretto_decode(const uint8_t encoding[32], uint64_t point[P2L_POINT_WO
 
 void p2l_ristretto_valid(const uint8_t *points, size_t count, uint8_t *flags)
 {
-    uint64_t records[P2L_BLOCK_POINTS][P2L_AFFINE_WORDS] __attribute__((aligned(64)));
+    alignas(64) uint64_t records[P2L_BLOCK_POINTS][P2L_AFFINE_WORDS];
     for (size_t at = 0; at < count; at += P2L_BLOCK_POINTS)
         decode_block(p2l_ed25519_kernels(), points + 32 * at, smaller(count - at, P2L_BLOCK_POINTS), records, flags + at);
 }
@@ -298,7 +299,8 @@ int p2l_ristretto_sum(const uint8_t *added, size_t added_count, const uint8_t *s
 {
     const struct p2l_ed25519_kernels *const kernels = p2l_ed25519_kernels();
     const size_t count = added_count + subtracted_count;
-    uint64_t records[P2L_BLOCK_POINTS][P2L_AFFINE_WORDS] __attribute__((aligned(64))), total[P2L_POINT_WORDS];
+    alignas(64) uint64_t records[P2L_BLOCK_POINTS][P2L_AFFINE_WORDS];
+    uint64_t total[P2L_POINT_WORDS];
     const p2l_block block = (p2l_block)records;
     memcpy(total, IDENTITY, sizeof total);
     for (size_t first = 0; first < count; first += P2L_BLOCK_POINTS) {
@@ -361,9 +363,9 @@ static int add_slice(struct p2l_multiplier *m, const uint8_t *scalars, const uin
         numbers[i] = (uint16_t)i;
     }
     m->sum.kernels->decode(m->encodings, count, m->points, m->valid);
-    if (memchr(m->valid, 0, count) != NULL)
+    if (memchr(m->valid, 0, count) != nullptr)
         return P2L_NOT_A_POINT;
-    p2l_multiplier_sum(m, factors, numbers, count, NULL, 0, sum);
+    p2l_multiplier_sum(m, factors, numbers, count, nullptr, 0, sum);
     add_point(total, sum);
     return P2L_OK;
 }
@@ -381,7 +383,7 @@ int p2l_ristretto_multiply(const uint8_t *scalars, const uint8_t *points, size_t
         return status;
     for (size_t i = 0; i < generators; i++)
         fixed[i] = p2l_scalar_of(generator_scalars + 32 * i);
-    p2l_multiplier_sum(&m, NULL, NULL, 0, fixed, generators, total);
+    p2l_multiplier_sum(&m, nullptr, nullptr, 0, fixed, generators, total);
     if (is_tiny(scalars, count))
         status = add_singly(scalars, points, count, total);
     else

@@ -78,7 +78,8 @@ static void LEVEL(decode)(const uint8_t *const *encodings, size_t count, uint64_
 {
     for (size_t first = 0; first < count; first += PAIR * LANES) {
         const uint8_t *from[PAIR * LANES];
-        uint64_t spare[P2L_AFFINE_WORDS] __attribute__((aligned(64))), *rows[PAIR * LANES];
+        alignas(64) uint64_t spare[P2L_AFFINE_WORDS];
+        uint64_t *rows[PAIR * LANES];
         affine found[PAIR];
         unsigned good[PAIR];
         for (size_t i = 0; i < PAIR * LANES; i++) {

@@ -26,10 +26,10 @@ static void advance(uint64_t point[P2L_POINT_WORDS], const uint64_t step[P2L_POI
 static const struct slot *baby_steps(const uint64_t base[P2L_POINT_WORDS])
 {
     static _Atomic(struct slot *) kept;
-    struct slot *table = atomic_load(&kept), *other = NULL;
+    struct slot *table = atomic_load(&kept), *other = nullptr;
     uint64_t point[P2L_POINT_WORDS] = {0}, step[P2L_POINT_WORDS] = {0};
     uint8_t encodings[BATCH][32];
-    if (table != NULL || (table = p2l_allocate(SLOTS * sizeof *table)) == NULL)
+    if (table != nullptr || (table = p2l_allocate(SLOTS * sizeof *table)) == nullptr)
         return table;
     memset(table, 0, SLOTS * sizeof *table);
     p2l_ristretto_scale(base, (p2l_scalar){{0}}, point);
@@ -67,7 +67,7 @@ int p2l_ristretto_log(const uint8_t point[32], int64_t *value)
         return P2L_NOT_A_POINT;
     p2l_ristretto_decode(P2L_RISTRETTO_BASE, base);
     const struct slot *const table = baby_steps(base);
-    if (table == NULL)
+    if (table == nullptr)
         return P2L_NO_MEMORY;
     p2l_ristretto_scale(rest, (p2l_scalar){{4}}, rest);
     p2l_ristretto_scale(base, (p2l_scalar){{4 * STRIDE}}, stride);

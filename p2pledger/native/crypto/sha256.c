@@ -73,7 +73,7 @@ struct lane {
     size_t blocks;
     const uint8_t *middle;
     size_t middle_blocks, tail_blocks;
-    uint8_t *hash; /* NULL: the lane rests */
+    uint8_t *hash; /* nullptr: the lane rests */
     uint8_t edge[3 * 64]; /* the first block with the tag, then the one or two padded ones */
 };
 
@@ -103,7 +103,7 @@ static void lane_start(struct lane *lane, const uint8_t *tag, size_t tag_size, c
     }
     tail[rest] = 0x80;
     p2l_store64(tail + 64 * lane->tail_blocks - 8, (uint64_t)size * 8);
-    lane->middle = NULL;
+    lane->middle = nullptr;
     lane->middle_blocks = full;
     if (taken > 0 && full == 0) {
         lane->at = lane->edge; /* the tail follows the head in memory */
@@ -180,7 +180,7 @@ static void hash_in_two(const struct p2l_hashing *hashing, const uint8_t *tag, s
                 continue;
             hash_store(lane->hash, states + 8 * i);
             if (next == count) {
-                lane->hash = NULL;
+                lane->hash = nullptr;
                 active--;
             } else {
                 lane_start(lane, tag, tag_size, &messages[next++]);
@@ -189,7 +189,7 @@ static void hash_in_two(const struct p2l_hashing *hashing, const uint8_t *tag, s
         }
     }
     for (size_t i = 0; i < 2; i++) {
-        if (lanes[i].hash == NULL)
+        if (lanes[i].hash == nullptr)
             continue;
         do
             hashing->compress(states + 8 * i, lanes[i].at, lanes[i].blocks);
@@ -242,7 +242,7 @@ static void hash_together(const struct p2l_hashing *hashing, const uint8_t *tag,
     const int shared = one_size && (size % 64 == 0 || size % 64 >= 56);
     if (shared && padding->size != size)
         padding_make(padding, size);
-    hashing->abreast(tag, tag_size, messages, one_size, shared ? padding->rounds : NULL);
+    hashing->abreast(tag, tag_size, messages, one_size, shared ? padding->rounds : nullptr);
 }
 
 /* Messages that wait for others of the same number of blocks. */
@@ -303,7 +303,7 @@ static void hash_in_bins(const struct p2l_hashing *hashing, const uint8_t *tag, 
 void p2l_sha256_messages(const uint8_t *tag, size_t tag_size, const struct p2l_message *messages, size_t count)
 {
     const struct p2l_hashing *hashing = p2l_hashing();
-    if (hashing->abreast != NULL && count >= hashing->abreast_least)
+    if (hashing->abreast != nullptr && count >= hashing->abreast_least)
         hash_in_bins(hashing, tag, tag_size, messages, count);
     else
         hash_few(hashing, tag, tag_size, messages, count);
@@ -346,7 +346,7 @@ void p2l_sha256_nodes(const struct p2l_pair *pairs, size_t count, int tag_size)
     const struct p2l_hashing *hashing = p2l_hashing();
     uint32_t state[16];
     uint8_t blocks[2][128];
-    if (hashing->nodes != NULL) {
+    if (hashing->nodes != nullptr) {
         const size_t width = hashing->abreast_width;
         for (; count >= width; count -= width, pairs += width)
             hashing->nodes(pairs, tag_size);

@@ -100,7 +100,7 @@ void p2l_sha256_abreast_avx2(const uint8_t *tag, size_t tag_size, const struct p
     word s[8], w[16];
     (void)one_size;
     state_start(s);
-    for (uint64_t block = 0; block < blocks - (padding != NULL); block++) {
+    for (uint64_t block = 0; block < blocks - (padding != nullptr); block++) {
         const uint64_t start = 64 * block;
         for (size_t i = 0; i < LANES; i++) {
             rows[i] = scratch[i];
@@ -113,7 +113,7 @@ void p2l_sha256_abreast_avx2(const uint8_t *tag, size_t tag_size, const struct p
             load_words(w + 4 * i, rows, 16 * i);
         compress(s, w, P2L_SHA256_ROUND, ANY_WORDS);
     }
-    if (padding != NULL)
+    if (padding != nullptr)
         compress(s, w, padding, NO_WORDS);
     for (size_t i = 0; i < LANES; i++)
         hashes[i] = messages[i].hash;
@@ -217,7 +217,7 @@ static void schedule(uint32_t scheduled[64 * LANES], const uint8_t *blocks, size
 
 void p2l_sha256_compress_avx2(uint32_t state[8], const uint8_t *blocks, size_t count)
 {
-    _Alignas(32) uint32_t scheduled[64 * LANES];
+    alignas(32) uint32_t scheduled[64 * LANES];
     while (count > 0) {
         const size_t some = count < LANES ? count : LANES;
         schedule(scheduled, blocks, some);

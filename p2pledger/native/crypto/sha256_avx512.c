@@ -151,7 +151,7 @@ void p2l_sha256_abreast_avx512(const uint8_t *tag, size_t tag_size, const struct
     for (size_t i = 1; i < LANES && !one_size; i++)
         shortest = messages[i].size < shortest ? messages[i].size : shortest;
     state_start(s);
-    for (uint64_t block = 0, start = 0; block < blocks - (padding != NULL); block++, start += 64) {
+    for (uint64_t block = 0, start = 0; block < blocks - (padding != nullptr); block++, start += 64) {
         const size_t tagged = block == 0 ? tag_size : 0;
         const uint64_t offset = start - tag_size; /* below zero in the first block, where a mask hides the beginning */
         if (tagged == 0 && start + 64 <= tag_size + shortest) {
@@ -186,7 +186,7 @@ void p2l_sha256_abreast_avx512(const uint8_t *tag, size_t tag_size, const struct
         }
         compress(s, w, P2L_SHA256_ROUND, ANY_WORDS);
     }
-    if (padding != NULL)
+    if (padding != nullptr)
         compress(s, w, padding, NO_WORDS);
     for (size_t i = 0; i < LANES; i++)
         hashes[i] = messages[i].hash;

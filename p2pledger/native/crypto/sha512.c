@@ -13,14 +13,14 @@ enum { BLOCK = 128 };
 
 static uint64_t blocks_of(const struct p2l_sha512_message *message)
 {
-    uint64_t size = (message->prefix[0] != NULL ? 64 : 0) + (uint64_t)message->data.size;
+    uint64_t size = (message->prefix[0] != nullptr ? 64 : 0) + (uint64_t)message->data.size;
     return (size + 17 + BLOCK - 1) / BLOCK;
 }
 
 /* Block number `index` of the padded message: in place where the data covers it, else put together in `scratch`. */
 static const uint8_t *block_of(const struct p2l_sha512_message *message, uint64_t index, uint8_t scratch[BLOCK])
 {
-    uint64_t prefix = message->prefix[0] != NULL ? 64 : 0, size = prefix + message->data.size, start = index * BLOCK;
+    uint64_t prefix = message->prefix[0] != nullptr ? 64 : 0, size = prefix + message->data.size, start = index * BLOCK;
     if (start >= prefix && start + BLOCK <= size)
         return message->data.data + (start - prefix);
     memset(scratch, 0, BLOCK);
@@ -94,10 +94,10 @@ int p2l_sha512_many(const struct p2l_span *messages, size_t count, uint8_t *hash
 {
     struct p2l_sha512_message *all = p2l_allocate((count + 1) * sizeof *all);
     uint32_t *order = p2l_allocate((count + 1) * sizeof *order);
-    int status = all == NULL || order == NULL ? P2L_NO_MEMORY : P2L_OK;
+    int status = all == nullptr || order == nullptr ? P2L_NO_MEMORY : P2L_OK;
     if (status == P2L_OK) {
         for (size_t i = 0; i < count; i++)
-            all[i] = (struct p2l_sha512_message){{NULL, NULL}, messages[i]};
+            all[i] = (struct p2l_sha512_message){{nullptr, nullptr}, messages[i]};
         p2l_sha512_messages(all, count, order, hashes);
     }
     free(all);

@@ -156,8 +156,8 @@ int p2l_columns_verify(const struct p2l_columns *const *all, size_t number, uint
     size_t *firsts = p2l_allocate(message_count * sizeof *firsts + 1);
     int status = P2L_NO_MEMORY;
 
-    if (batch.public_keys != NULL && batch.signatures != NULL && batch.messages != NULL && messages != NULL && verdicts != NULL &&
-        firsts != NULL) {
+    if (batch.public_keys != nullptr && batch.signatures != nullptr && batch.messages != nullptr && messages != nullptr && verdicts != nullptr &&
+        firsts != nullptr) {
         batch_fill(&batch, all, number, messages, firsts);
         status = p2l_ed25519_verify(batch.public_keys, batch.signatures, batch.messages, batch.count, verdicts);
     }

@@ -30,7 +30,7 @@ enum { P2L_EVM_SEED_WORDS = 10 };
 struct p2l_evm_message {
     uint8_t environment[P2L_EVM_ENVIRONMENT][32];
     uint8_t sender[20], target[20], value[32];
-    struct p2l_span data, code; /* code.data is NULL unless it replaces the target's */
+    struct p2l_span data, code; /* code.data is nullptr unless it replaces the target's */
     int64_t gas;
     int is_static, has_system;
     const uint64_t *seed; /* secret random words for the hash table; no result depends on them */

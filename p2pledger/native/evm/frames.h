@@ -43,7 +43,7 @@ struct p2l_evm_call {
 
 struct p2l_evm_frame {
     struct p2l_evm_call call;
-    struct p2l_evm_code *code; /* NULL for a precompile or the system address */
+    struct p2l_evm_code *code; /* nullptr for a precompile or the system address */
     struct p2l_evm_checkpoint checkpoint;
     struct p2l_evm_range memory;
     size_t stack_at, stack_size; /* in words */

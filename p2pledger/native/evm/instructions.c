@@ -178,11 +178,11 @@ static int charge_code(struct context *context, struct p2l_evm_actor *actor)
 static struct p2l_evm_actor *access_account(struct context *context, const struct p2l_word *address)
 {
     struct p2l_evm_actor *actor = p2l_evm_actor(context->world, address);
-    if (actor == NULL)
-        return NULL;
+    if (actor == nullptr)
+        return nullptr;
     if (actor->cell.is_warm)
-        return charge(context, WARM_GAS) ? actor : NULL;
-    return charge(context, COLD_ACCOUNT_GAS) && charge_code(context, actor) && p2l_evm_warm(context->world, &actor->cell) ? actor : NULL;
+        return charge(context, WARM_GAS) ? actor : nullptr;
+    return charge(context, COLD_ACCOUNT_GAS) && charge_code(context, actor) && p2l_evm_warm(context->world, &actor->cell) ? actor : nullptr;
 }
 
 static int is_alive(const struct p2l_evm_actor *actor)
@@ -194,7 +194,7 @@ static int is_alive(const struct p2l_evm_actor *actor)
 static int inspect_account(struct context *context, struct p2l_word *top, uint8_t opcode)
 {
     struct p2l_evm_actor *actor = access_account(context, top);
-    if (actor == NULL || !p2l_evm_actor_load(context->world, actor))
+    if (actor == nullptr || !p2l_evm_actor_load(context->world, actor))
         return 0;
     if (opcode == BALANCE) {
         *top = actor->cell.value;
@@ -226,7 +226,7 @@ static struct p2l_evm_cell *own_slot(struct context *context, enum p2l_evm_kind 
 static int load_storage(struct context *context, struct p2l_word *top)
 {
     struct p2l_evm_cell *slot = own_slot(context, P2L_EVM_STORAGE, top);
-    if (slot == NULL || !charge(context, slot->is_warm ? WARM_GAS : COLD_SLOT_GAS) || !p2l_evm_warm(context->world, slot) ||
+    if (slot == nullptr || !charge(context, slot->is_warm ? WARM_GAS : COLD_SLOT_GAS) || !p2l_evm_warm(context->world, slot) ||
         !p2l_evm_slot_load(context->world, slot))
         return 0;
     *top = slot->value;
@@ -243,7 +243,7 @@ static int store_storage(struct context *context, const struct p2l_word *top)
     if (context->frame->gas <= STIPEND)
         return halt(context, P2L_EVM_OUT_OF_GAS);
     slot = own_slot(context, P2L_EVM_STORAGE, top);
-    if (slot == NULL || !p2l_evm_slot_load(world, slot))
+    if (slot == nullptr || !p2l_evm_slot_load(world, slot))
         return 0;
     first_change_gas = p2l_word_is_zero(&slot->original) ? SET_GAS : RESET_GAS;
     is_changed = !p2l_word_equals(&slot->value, value);
@@ -263,15 +263,15 @@ static int store_storage(struct context *context, const struct p2l_word *top)
 static int load_transient(struct context *context, struct p2l_word *top)
 {
     const struct p2l_evm_cell *slot = own_slot(context, P2L_EVM_TRANSIENT, top);
-    if (slot != NULL)
+    if (slot != nullptr)
         *top = slot->value;
-    return slot != NULL;
+    return slot != nullptr;
 }
 
 static int store_transient(struct context *context, const struct p2l_word *top)
 {
     struct p2l_evm_cell *slot;
-    return require_writable(context) && (slot = own_slot(context, P2L_EVM_TRANSIENT, top)) != NULL &&
+    return require_writable(context) && (slot = own_slot(context, P2L_EVM_TRANSIENT, top)) != nullptr &&
            p2l_evm_set(context->world, slot, top - 1);
 }
 
@@ -285,7 +285,7 @@ static int describe_call(struct context *context, const struct p2l_word *top, ui
     const struct p2l_word *data = top - 2 - has_value, *output = data - 2;
     uint64_t data_size = p2l_word_saturate(data - 1), output_size = p2l_word_saturate(output - 1), gas;
     struct p2l_evm_actor *target = access_account(context, top - 1);
-    if (target == NULL || (pays_other && !p2l_evm_actor_load(context->world, target)))
+    if (target == nullptr || (pays_other && !p2l_evm_actor_load(context->world, target)))
         return 0;
     gas = (moves_value ? VALUE_GAS : 0u) + (pays_other && !is_alive(target) ? NEW_ACCOUNT_GAS : 0u);
     if (!expand_both(context, end_of(data, data_size), end_of(output, output_size), gas) ||
@@ -384,7 +384,7 @@ enum p2l_evm_status p2l_evm_interpret(struct p2l_evm_machine *machine, struct p2
         /* 0xb0 */ FROM_1_TO_16(NONE) FROM_1_TO_16(NONE) FROM_1_TO_16(NONE) FROM_1_TO_16(NONE)
         /* 0xf0 */ &&invalid, &&call_with_value, &&call_with_value, &&return_, &&call, &&invalid, NONE_4, &&call, &&invalid,
         &&invalid, &&revert, &&invalid, &&invalid};
-    _Static_assert(sizeof LABELS / sizeof *LABELS == 256, "a label for each opcode");
+    static_assert(sizeof LABELS / sizeof *LABELS == 256, "a label for each opcode");
 
     struct context context = {machine, &machine->world, frame, P2L_EVM_ABANDONED};
     struct p2l_evm_code *const code = frame->code;
@@ -474,7 +474,7 @@ mstore8: BEGIN(2, 0, 3); TOUCH(1); memory[top->limb[0]] = (uint8_t)top[-1].limb[
 sload: BEGIN(1, 1, 0); TRY(load_storage(&context, top)); NEXT;
 sstore: BEGIN(2, 0, 0); TRY(store_storage(&context, top)); NEXT;
 #define JUMP                                                                                                           \
-    if (code->destinations == NULL)                                                                                    \
+    if (code->destinations == nullptr)                                                                                 \
         TRY(p2l_evm_code_analyse(&machine->world, code));                                                              \
     if (p2l_word_saturate(top) >= code->size || !code->destinations[top->limb[0]])                                     \
         goto bad_jump;                                                                                                 \

@@ -32,14 +32,14 @@ static int transfer(struct p2l_evm_world *world, const struct p2l_evm_call *call
     return p2l_evm_set(world, &call->actor->cell, &balance);
 }
 
-/* Adds a frame. It runs `code`, or that of the call's owner if this is NULL. */
+/* Adds a frame. It runs `code`, or that of the call's owner if this is nullptr. */
 static int enter(struct p2l_evm_machine *machine, const struct p2l_evm_call *call, struct p2l_evm_code *code, size_t stack_at,
                  size_t memory_at)
 {
     struct p2l_evm_world *world = &machine->world;
     if (p2l_evm_built_in(world, call->code_owner)) {
-        code = code != NULL && code->size > 0 ? code : NULL;
-    } else if (code == NULL) {
+        code = code != nullptr && code->size > 0 ? code : nullptr;
+    } else if (code == nullptr) {
         if (!p2l_evm_actor_load(world, call->code_owner))
             return 0;
         code = &call->code_owner->code;
@@ -114,7 +114,7 @@ static void run_frames(struct p2l_evm_machine *machine)
         if (status == P2L_EVM_CALLING) {
             machine->returned.size = 0;
             if (frame_count(machine) <= P2L_EVM_MAX_DEPTH && can_pay(world, &call))
-                enter(machine, &call, NULL, frame->stack_at + frame->stack_size, frame->memory.at + frame->memory.size);
+                enter(machine, &call, nullptr, frame->stack_at + frame->stack_size, frame->memory.at + frame->memory.size);
             else
                 resume(machine, call.output, 0, call.gas);
             continue;
@@ -159,7 +159,7 @@ static int enter_outermost(struct p2l_evm_machine *machine, struct p2l_evm_code 
         return 0;
     memcpy(machine->memory.bytes, message->data.data, message->data.size);
     if (can_pay(world, &call))
-        return enter(machine, &call, message->code.data ? code : NULL, 0, message->data.size);
+        return enter(machine, &call, message->code.data ? code : nullptr, 0, message->data.size);
     if (world->error == P2L_OK)
         world->error = P2L_EVM_VALUE_MISSING;
     return 0;

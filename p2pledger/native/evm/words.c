@@ -29,13 +29,13 @@ static inline __attribute__((always_inline)) uint64_t divide_step(uint64_t *u, c
     uint64_t digit = u[n] >= v[n - 1] ? UINT64_MAX : divide_limbs(u[n], u[n - 1], v[n - 1]), carry = 0, top;
     for (int i = 0; i < n; i++) {
         uint64_t low = p2l_multiply_add(digit, v[i], 0, &carry);
-        carry += __builtin_sub_overflow(u[i], low, &u[i]);
+        carry += ckd_sub(&u[i], u[i], low);
     }
     for (top = u[n] - carry; top != 0; top += carry, digit--) {
         carry = 0;
         for (int i = 0; i < n; i++) {
-            uint64_t first = __builtin_add_overflow(u[i], v[i], &u[i]);
-            carry = first + __builtin_add_overflow(u[i], carry, &u[i]);
+            uint64_t first = ckd_add(&u[i], u[i], v[i]);
+            carry = first + ckd_add(&u[i], u[i], carry);
         }
     }
     return digit;

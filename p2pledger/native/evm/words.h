@@ -78,8 +78,8 @@ static inline uint64_t p2l_word_add(struct p2l_word *sum, const struct p2l_word 
 {
     uint64_t carry = 0;
     for (int i = 0; i < 4; i++) {
-        uint64_t limb, first = __builtin_add_overflow(a->limb[i], b->limb[i], &limb);
-        carry = first + __builtin_add_overflow(limb, carry, &limb);
+        uint64_t limb, first = ckd_add(&limb, a->limb[i], b->limb[i]);
+        carry = first + ckd_add(&limb, limb, carry);
         sum->limb[i] = limb;
     }
     return carry;
@@ -89,8 +89,8 @@ static inline void p2l_word_subtract(struct p2l_word *difference, const struct p
 {
     uint64_t borrow = 0;
     for (int i = 0; i < 4; i++) {
-        uint64_t limb, first = __builtin_sub_overflow(a->limb[i], b->limb[i], &limb);
-        borrow = first + __builtin_sub_overflow(limb, borrow, &limb);
+        uint64_t limb, first = ckd_sub(&limb, a->limb[i], b->limb[i]);
+        borrow = first + ckd_sub(&limb, limb, borrow);
         difference->limb[i] = limb;
     }
 }

@@ -21,7 +21,7 @@ struct log {
 
 static void *checked(struct p2l_evm_world *world, void *memory)
 {
-    if (memory == NULL)
+    if (memory == nullptr)
         world->error = P2L_NO_MEMORY;
     return memory;
 }
@@ -29,19 +29,19 @@ static void *checked(struct p2l_evm_world *world, void *memory)
 static void *allocate_zeros(struct p2l_evm_world *world, size_t size)
 {
     void *memory = checked(world, p2l_allocate(size));
-    return memory ? memset(memory, 0, size) : NULL;
+    return memory ? memset(memory, 0, size) : nullptr;
 }
 
 int p2l_evm_reserve(struct p2l_evm_world *world, struct p2l_evm_buffer *buffer, uint64_t size)
 {
     uint64_t capacity = buffer->capacity ? 2 * (uint64_t)buffer->capacity : FIRST_CAPACITY;
     uint8_t *bytes;
-    if (size <= buffer->capacity && buffer->bytes != NULL)
+    if (size <= buffer->capacity && buffer->bytes != nullptr)
         return 1;
     if (capacity < size)
         capacity = size;
-    bytes = checked(world, capacity <= PTRDIFF_MAX ? p2l_reallocate(buffer->bytes, (size_t)capacity) : NULL);
-    if (bytes == NULL)
+    bytes = checked(world, capacity <= PTRDIFF_MAX ? p2l_reallocate(buffer->bytes, (size_t)capacity) : nullptr);
+    if (bytes == nullptr)
         return 0;
     buffer->bytes = bytes;
     buffer->capacity = (size_t)capacity;
@@ -51,7 +51,7 @@ int p2l_evm_reserve(struct p2l_evm_world *world, struct p2l_evm_buffer *buffer, 
 static void *append(struct p2l_evm_world *world, struct p2l_evm_buffer *buffer, size_t size)
 {
     if (!p2l_evm_reserve(world, buffer, (uint64_t)buffer->size + size))
-        return NULL;
+        return nullptr;
     buffer->size += size;
     return buffer->bytes + buffer->size - size;
 }
@@ -61,7 +61,7 @@ static void *append(struct p2l_evm_world *world, struct p2l_evm_buffer *buffer, 
 int p2l_evm_code_copy(struct p2l_evm_world *world, struct p2l_evm_code *code, struct p2l_span source)
 {
     code->bytes = checked(world, p2l_allocate(source.size + CODE_PADDING));
-    if (code->bytes == NULL)
+    if (code->bytes == nullptr)
         return 0;
     code->size = source.size;
     memcpy(code->bytes, source.data, source.size);
@@ -76,7 +76,7 @@ int p2l_evm_code_analyse(struct p2l_evm_world *world, struct p2l_evm_code *code)
     uint8_t *restrict marks = code->destinations = checked(world, p2l_allocate(code->size + 1));
     size_t size = code->size;
     unsigned left = 0;
-    if (marks == NULL)
+    if (marks == nullptr)
         return 0;
     /* First the bytes of data that an instruction would have at each position, then those that are left of the real one
      * before it, then whether a JUMPDEST starts there. Compilers vectorise the first and the last loop. */
@@ -130,12 +130,12 @@ static int grow(struct p2l_evm_world *world)
     size_t count = bucket_count(world);
     unsigned bits = count ? world->bucket_bits + 2 : FIRST_BUCKET_BITS;
     struct p2l_evm_cell **old = world->buckets, **buckets = allocate_zeros(world, sizeof *buckets << bits);
-    if (buckets == NULL)
+    if (buckets == nullptr)
         return 0;
     world->buckets = buckets;
     world->bucket_bits = bits;
     for (size_t i = 0; i < count; i++)
-        for (struct p2l_evm_cell *cell = old[i], *next; cell != NULL; cell = next) {
+        for (struct p2l_evm_cell *cell = old[i], *next; cell != nullptr; cell = next) {
             next = cell->next;
             link_cell(world, cell);
         }
@@ -148,13 +148,13 @@ struct p2l_evm_cell *p2l_evm_slot(struct p2l_evm_world *world, struct p2l_evm_ac
 {
     struct p2l_evm_cell *cell;
     if (world->cells == bucket_count(world) && !grow(world))
-        return NULL;
-    for (cell = *bucket_of(world, owner, kind, key); cell != NULL; cell = cell->next)
+        return nullptr;
+    for (cell = *bucket_of(world, owner, kind, key); cell != nullptr; cell = cell->next)
         if (cell->owner == owner && cell->kind == kind && p2l_word_equals(&cell->key, key))
             return cell;
     cell = allocate_zeros(world, kind == P2L_EVM_ACCOUNT ? sizeof(struct p2l_evm_actor) : sizeof *cell);
-    if (cell == NULL)
-        return NULL;
+    if (cell == nullptr)
+        return nullptr;
     cell->owner = owner;
     cell->kind = (uint8_t)kind;
     cell->key = *key;
@@ -172,8 +172,8 @@ uint64_t p2l_evm_built_in(const struct p2l_evm_world *world, const struct p2l_ev
 struct p2l_evm_actor *p2l_evm_actor(struct p2l_evm_world *world, const struct p2l_word *address)
 {
     struct p2l_word key = {{address->limb[0], address->limb[1], (uint32_t)address->limb[2], 0}};
-    struct p2l_evm_actor *actor = (struct p2l_evm_actor *)p2l_evm_slot(world, NULL, P2L_EVM_ACCOUNT, &key);
-    if (actor != NULL && actor->number == 0) {
+    struct p2l_evm_actor *actor = (struct p2l_evm_actor *)p2l_evm_slot(world, nullptr, P2L_EVM_ACCOUNT, &key);
+    if (actor != nullptr && actor->number == 0) {
         uint8_t bytes[32];
         p2l_word_store(bytes, &key);
         memcpy(actor->address, bytes + 12, 20);
@@ -216,9 +216,9 @@ int p2l_evm_slot_load(struct p2l_evm_world *world, struct p2l_evm_cell *slot)
 static int note(struct p2l_evm_world *world, struct p2l_evm_cell *cell, int was_cold)
 {
     struct change *change = append(world, &world->journal, sizeof *change);
-    if (change != NULL)
+    if (change != nullptr)
         *change = (struct change){cell, was_cold, cell->value};
-    return change != NULL;
+    return change != nullptr;
 }
 
 int p2l_evm_warm(struct p2l_evm_world *world, struct p2l_evm_cell *cell)
@@ -242,7 +242,7 @@ int p2l_evm_log(struct p2l_evm_world *world, const struct p2l_evm_actor *actor, 
 {
     struct log log = {actor, 32 * count, data.size};
     uint8_t *at = append(world, &world->logs, sizeof log + log.topics_size + data.size);
-    if (at == NULL)
+    if (at == nullptr)
         return 0;
     memcpy(at, &log, sizeof log);
     for (at += sizeof log; count > 0; at += 32)
@@ -304,7 +304,7 @@ int p2l_evm_report(struct p2l_evm_world *world)
 void p2l_evm_world_free(struct p2l_evm_world *world)
 {
     for (size_t i = 0; i < bucket_count(world); i++)
-        for (struct p2l_evm_cell *cell = world->buckets[i], *next; cell != NULL; cell = next) {
+        for (struct p2l_evm_cell *cell = world->buckets[i], *next; cell != nullptr; cell = next) {
             next = cell->next;
             if (cell->kind == P2L_EVM_ACCOUNT)
                 p2l_evm_code_free(&((struct p2l_evm_actor *)cell)->code);

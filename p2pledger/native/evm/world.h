@@ -1,6 +1,6 @@
 /* The journalled state that all frames of a call share.
  *
- * A failure of the host or of an allocation is noted in `error`, and the function returns NULL or 0. The run is then
+ * A failure of the host or of an allocation is noted in `error`, and the function returns nullptr or 0. The run is then
  * abandoned: such a failure is local to this node, and must never become a status. */
 
 #ifndef P2L_EVM_WORLD_H
@@ -20,7 +20,7 @@ struct p2l_evm_buffer {
 struct p2l_evm_code {
     uint8_t *bytes;
     size_t size;
-    uint8_t *destinations; /* for each position, whether a jump may go there; NULL until the first jump */
+    uint8_t *destinations; /* for each position, whether a jump may go there; nullptr until the first jump */
 };
 
 enum p2l_evm_kind { P2L_EVM_ACCOUNT, P2L_EVM_STORAGE, P2L_EVM_TRANSIENT };
@@ -58,7 +58,7 @@ struct p2l_evm_world {
     int64_t refund;
 };
 
-/* Makes room for `size` bytes in all. The bytes may move; afterwards they are never NULL. */
+/* Makes room for `size` bytes in all. The bytes may move; afterwards they are never nullptr. */
 int p2l_evm_reserve(struct p2l_evm_world *world, struct p2l_evm_buffer *buffer, uint64_t size);
 int p2l_evm_code_copy(struct p2l_evm_world *world, struct p2l_evm_code *code, struct p2l_span source);
 int p2l_evm_code_analyse(struct p2l_evm_world *world, struct p2l_evm_code *code);

@@ -34,7 +34,7 @@ struct p2l_exchange {
 /* EnterTradingOrder or CancelTradingOrder, as it stands in scanned bytes. A cancellation has only `by` and `old`. */
 struct p2l_order_operation {
     const uint8_t *by, *salt, *book, *account;
-    const uint8_t *old; /* the order that it cancels or replaces, or NULL */
+    const uint8_t *old; /* the order that it cancels or replaces, or nullptr */
     uint64_t side, quantity, price, time_in_force, expires_ms, self_trade;
     struct p2l_span reference; /* as it is encoded */
     struct p2l_span text;      /* of the reference */

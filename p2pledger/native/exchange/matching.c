@@ -36,7 +36,7 @@ const struct p2l_listing *p2l_listing_find(struct p2l_exchange *exchange, const 
         return listing;
     listing->is_known = p2l_book_terms_read(state, id, &listing->terms);
     if (!listing->is_known)
-        return NULL;
+        return nullptr;
     listing->is_judged = is_judged_asset(dealings, terms->security) && is_judged_asset(dealings, terms->money);
     listing->is_ex_dividend = p2l_is_ex_dividend(dealings, terms->security) || p2l_is_ex_dividend(dealings, terms->money);
     listing->is_watched = (p2l_asset_find(dealings->assets, state, terms->security)->flags & P2L_ASSET_WATCHED) ||
@@ -54,7 +54,7 @@ int p2l_book_open(struct p2l_exchange *exchange, const uint8_t id[32], struct p2
     book->dealings = exchange->dealings;
     book->listing = p2l_listing_find(exchange, id);
     book->is_changed = 0;
-    if (book->listing == NULL || book->listing->is_watched)
+    if (book->listing == nullptr || book->listing->is_watched)
         return 0;
     book->terms = &book->listing->terms;
     return p2l_ticker_read(book->dealings->journal.state, id, &book->ticker);
@@ -75,9 +75,9 @@ int p2l_book_best(const struct p2l_book *book, uint64_t side, const uint8_t *aft
     struct p2l_reader reader;
     const uint8_t *id;
     p2l_side_key(key, EXCHANGE_QUEUED, book->terms->id, side, 0, 0);
-    if (after != NULL)
+    if (after != nullptr)
         memcpy(key + P2L_SIDE_PREFIX, after, P2L_POSITION);
-    p2l_cursor_open(&cursor, book->dealings->journal.state, ORDER_BOOKS, key, P2L_SIDE_PREFIX, after != NULL ? key : NULL);
+    p2l_cursor_open(&cursor, book->dealings->journal.state, ORDER_BOOKS, key, P2L_SIDE_PREFIX, after != nullptr ? key : nullptr);
     if (!p2l_cursor_next(&cursor, &found, &row))
         return 0;
     reader = p2l_reader_over(row);
@@ -97,7 +97,7 @@ int p2l_book_is_crossed(const struct p2l_book *book)
         struct p2l_cursor cursor;
         struct p2l_span found, row;
         p2l_side_key(key, EXCHANGE_LEVEL, book->terms->id, (uint64_t)side, 0, 0);
-        p2l_cursor_open(&cursor, book->dealings->journal.state, ORDER_BOOKS, key, P2L_SIDE_PREFIX, NULL);
+        p2l_cursor_open(&cursor, book->dealings->journal.state, ORDER_BOOKS, key, P2L_SIDE_PREFIX, nullptr);
         if (!p2l_cursor_next(&cursor, &found, &row))
             return 0;
         prices[side] = p2l_price_in(found.data);
@@ -199,7 +199,7 @@ static int write_finished(struct p2l_book *book, const struct p2l_order *order, 
     struct p2l_journal *journal = &book->dealings->journal;
     uint8_t open[P2L_BOOK_KEY], queued[P2L_BOOK_KEY], reserve[80];
     if (order->is_stored) {
-        p2l_book_key(open, EXCHANGE_OPEN, order->id, NULL);
+        p2l_book_key(open, EXCHANGE_OPEN, order->id, nullptr);
         p2l_side_key(queued, EXCHANGE_QUEUED, order->book, order->side, order->price, order->sequence);
         reserve_key(reserve, book, order);
         if (!p2l_journal_delete(journal, ORDER_BOOKS, open) || !p2l_journal_delete(journal, ORDER_BOOKS, queued) ||
@@ -247,7 +247,7 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order)
     if (amount == 0 || !p2l_books_reserve(books, 1) || !reserve_notes(book, 1))
         return P2L_UNDECIDED;
     holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, asset, order->account));
-    if (holding == NULL)
+    if (holding == nullptr)
         return P2L_UNDECIDED;
     if (holding->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_FREE;
@@ -321,7 +321,7 @@ int p2l_book_may_fill(const struct p2l_book *book, const struct p2l_order *order
     if (amount == 0)
         return 0;
     if ((received->flags & ASSET_HOLDERS) &&
-        (p2l_asset_rules(received, dealings->conditions) == NULL ||
+        (p2l_asset_rules(received, dealings->conditions) == nullptr ||
          !p2l_holders_admit(dealings->conditions, &received->rules, dealings->books, state, order->account, amount, &dealings->rule)))
         return 0;
     return !is_limited || p2l_trust_check(dealings, received->name, order->account, amount, &dealings->rule) == P2L_REASON_OK;
@@ -379,7 +379,7 @@ int p2l_book_match(struct p2l_book *book, struct p2l_order *one, struct p2l_orde
     if (is_same_party != 0)
         return is_same_party > 0 && p2l_book_finish(book, newer->self_trade == SELF_TRADE_CANCEL_RESTING ? older : newer,
                                                     TRADING_CANCELLED, P2L_REASON_SELF_TRADE, "");
-    return may_trade(book, older, NULL) && may_trade(book, newer, NULL) &&
+    return may_trade(book, older, nullptr) && may_trade(book, newer, nullptr) &&
            fill(book, one->side == SIDE_BUY ? one : other, one->side == SIDE_BUY ? other : one,
                 auction_price != 0 ? auction_price : older->price);
 }

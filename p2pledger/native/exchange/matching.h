@@ -16,7 +16,7 @@ struct p2l_book {
     int is_changed;
 };
 
-/* Valid until another book is asked for; NULL if there is no such book, or it cannot be read. */
+/* Valid until another book is asked for; nullptr if there is no such book, or it cannot be read. */
 const struct p2l_listing *p2l_listing_find(struct p2l_exchange *exchange, const uint8_t id[32]);
 int p2l_book_open(struct p2l_exchange *exchange, const uint8_t id[32], struct p2l_book *book);
 int p2l_book_store(struct p2l_book *book);
@@ -26,7 +26,7 @@ static inline const uint8_t *p2l_reserved_asset(const struct p2l_book_terms *ter
     return side == SIDE_BUY ? terms->money : terms->security;
 }
 
-/* The first place of a side's queue after a position, or of all with NULL: 1, 0 if there is none, -1 if it cannot be read. */
+/* The first place of a side's queue after a position, or of all with nullptr: 1, 0 if there is none, -1 if it cannot be read. */
 struct p2l_queued {
     uint8_t id[32], position[P2L_POSITION];
     uint64_t price;
@@ -47,11 +47,6 @@ int p2l_book_add(struct p2l_book *book, const struct p2l_order *order);
 /* Writes the rows of an incoming order that stays open. */
 int p2l_book_rest(struct p2l_book *book, struct p2l_order *order);
 int p2l_book_finish(struct p2l_book *book, struct p2l_order *order, uint64_t status, int reason, const char *rule);
-
-static inline uint64_t p2l_saturating_add(uint64_t one, uint64_t other)
-{
-    return one > UINT64_MAX - other ? UINT64_MAX : one + other;
-}
 
 /* Whether the book's session ended at least `ago_ms` ago, even if its timetable has not caught up. */
 static inline int p2l_is_past_close(const struct p2l_book *book, uint64_t ago_ms)

@@ -15,7 +15,7 @@ static int read_optional(struct p2l_reader *reader, const uint8_t **bytes)
     if (!p2l_read_binary(reader, 0, 32, bytes))
         return 0;
     if (reader->data + reader->position != *bytes + 32)
-        *bytes = NULL;
+        *bytes = nullptr;
     return 1;
 }
 
@@ -25,7 +25,7 @@ int p2l_order_operation_read(struct p2l_reader *reader, uint64_t code, struct p2
     size_t start;
     if (!p2l_read_bytes(reader, 32, &operation->by))
         return 0;
-    operation->book = NULL;
+    operation->book = nullptr;
     if (code == CANCEL_TRADING_ORDER)
         return p2l_read_bytes(reader, 32, &operation->old);
     if (!p2l_read_bytes(reader, 16, &operation->salt) || !p2l_read_bytes(reader, 32, &operation->book) ||
@@ -40,7 +40,7 @@ int p2l_order_operation_read(struct p2l_reader *reader, uint64_t code, struct p2
     operation->text = (struct p2l_span){text, (size_t)(reader->data + reader->position - text)};
     if (!read_optional(reader, &operation->account) || !read_optional(reader, &operation->old))
         return 0;
-    if (operation->account == NULL)
+    if (operation->account == nullptr)
         operation->account = operation->by;
     return operation->side <= SIDE_SELL;
 }
@@ -214,7 +214,7 @@ static int wait_for_uncrossing(struct p2l_book *book, struct p2l_order *order)
     uint8_t key[P2L_BOOK_KEY];
     p2l_book_key(key, EXCHANGE_IMMEDIATE, order->book, order->id);
     return p2l_book_rest(book, order) &&
-           (order->time_in_force != TIME_IN_FORCE_IOC || p2l_numbers_write(&book->dealings->journal, key, NULL, 0));
+           (order->time_in_force != TIME_IN_FORCE_IOC || p2l_numbers_write(&book->dealings->journal, key, nullptr, 0));
 }
 
 static int schedule_uncrossing(struct p2l_book *book)
@@ -264,7 +264,7 @@ static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2
         struct p2l_queued best;
         struct p2l_order resting;
         uint64_t cost, effort;
-        const int found = p2l_book_best(book, !order->side, NULL, &best);
+        const int found = p2l_book_best(book, !order->side, nullptr, &best);
         if (found < 0)
             return P2L_UNDECIDED;
         if (found == 0 || (order->side == SIDE_BUY ? best.price > order->price : best.price < order->price))
@@ -305,7 +305,7 @@ static void order_begin(struct p2l_order *order, struct p2l_book *book, const st
                                 .self_trade = operation->self_trade,
                                 .entered_ms = book->dealings->time_ms,
                                 .is_by_venue = memcmp(operation->account, operation->by, 32) != 0,
-                                .has_replaced = operation->old != NULL,
+                                .has_replaced = operation->old != nullptr,
                                 .reference_size = operation->reference.size,
                                 .status = TRADING_OPEN};
     memcpy(order->id, operation->id, 32);
@@ -366,7 +366,7 @@ int p2l_order_cancel(struct p2l_exchange *exchange, const struct p2l_order_opera
     struct p2l_book book;
     struct p2l_order order;
     int reason, is_by_account;
-    if (!p2l_is_permitted(exchange->dealings->conditions, CANCEL_TRADING_ORDER, operation->by, NULL, 0))
+    if (!p2l_is_permitted(exchange->dealings->conditions, CANCEL_TRADING_ORDER, operation->by, nullptr, 0))
         return P2L_UNDECIDED;
     if ((reason = require_open(exchange, operation->old, &order)) != P2L_REASON_OK)
         return reason;

@@ -34,7 +34,7 @@ static uint8_t *next_key(struct keys *keys)
 
 static void add_resting(struct prefetch *prefetch, const uint8_t id[32])
 {
-    p2l_book_key(next_key(&prefetch->resting), EXCHANGE_OPEN, id, NULL);
+    p2l_book_key(next_key(&prefetch->resting), EXCHANGE_OPEN, id, nullptr);
     p2l_finished_key(next_key(&prefetch->rows), prefetch->exchange->dealings->time_ms, 0, id);
 }
 
@@ -54,7 +54,7 @@ static int add_counterpart(struct prefetch *prefetch, const struct p2l_listing *
     struct head *head = &prefetch->heads[listing - prefetch->exchange->seen][!operation->side];
     const uint64_t price = operation->price;
     if (!head->is_read)
-        head->is_there = p2l_book_best(&book, !operation->side, NULL, &head->queued) > 0;
+        head->is_there = p2l_book_best(&book, !operation->side, nullptr, &head->queued) > 0;
     head->is_read = 1;
     if (!head->is_there ||
         (price != 0 && (operation->side == SIDE_BUY ? head->queued.price > price : head->queued.price < price)))
@@ -66,12 +66,12 @@ static int add_counterpart(struct prefetch *prefetch, const struct p2l_listing *
 
 static void add_operation(struct prefetch *prefetch, const struct p2l_order_operation *operation)
 {
-    const struct p2l_listing *listing = operation->book != NULL ? p2l_listing_find(prefetch->exchange, operation->book) : NULL;
-    if (operation->old != NULL)
+    const struct p2l_listing *listing = operation->book != nullptr ? p2l_listing_find(prefetch->exchange, operation->book) : nullptr;
+    if (operation->old != nullptr)
         add_resting(prefetch, operation->old);
-    if (listing == NULL)
+    if (listing == nullptr)
         return;
-    p2l_book_key(next_key(&prefetch->rows), EXCHANGE_OPEN, operation->id, NULL);
+    p2l_book_key(next_key(&prefetch->rows), EXCHANGE_OPEN, operation->id, nullptr);
     for (unsigned days_before = 0; days_before < 2; days_before++)
         p2l_finished_key(next_key(&prefetch->rows), prefetch->exchange->dealings->time_ms, days_before, operation->id);
     if (!add_counterpart(prefetch, listing, operation) || listing->terms.phase != BOOK_CONTINUOUS)
@@ -91,8 +91,8 @@ static void prefetch_some(struct prefetch *prefetch, const struct p2l_order_oper
         const struct p2l_search *found = &prefetch->resting.searches[i];
         const struct p2l_listing *listing;
         struct p2l_order order;
-        if (found->value.data != NULL && p2l_order_decode(found->value, found->key + 1, &order) &&
-            (listing = p2l_listing_find(prefetch->exchange, order.book)) != NULL)
+        if (found->value.data != nullptr && p2l_order_decode(found->value, found->key + 1, &order) &&
+            (listing = p2l_listing_find(prefetch->exchange, order.book)) != nullptr)
             add_place(prefetch, &listing->terms, order.id, order.account, order.side, order.price, order.sequence);
     }
     p2l_state_prefetch(state, ORDER_BOOKS, prefetch->rows.searches, prefetch->rows.count);

@@ -12,14 +12,14 @@ void p2l_book_key(uint8_t key[P2L_BOOK_KEY], uint8_t kind, const uint8_t first[3
     key[0] = kind;
     memcpy(key + 1, first, 32);
     memset(key + 33, 0, P2L_BOOK_KEY - 33);
-    if (second != NULL)
+    if (second != nullptr)
         memcpy(key + 33, second, 32);
 }
 
 void p2l_side_key(uint8_t key[P2L_BOOK_KEY], uint8_t kind, const uint8_t book[32], uint64_t side, uint64_t price,
                   uint64_t sequence)
 {
-    p2l_book_key(key, kind, book, NULL);
+    p2l_book_key(key, kind, book, nullptr);
     key[P2L_SIDE_PREFIX - 1] = (uint8_t)side;
     p2l_store64(key + P2L_SIDE_PREFIX, side == SIDE_BUY ? UINT64_MAX - price : price);
     p2l_store64(key + P2L_SIDE_PREFIX + 8, sequence);
@@ -137,7 +137,7 @@ int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], str
     struct p2l_span row;
     struct p2l_reader reader;
     uint64_t count, version;
-    p2l_book_key(key, EXCHANGE_BOOK, id, NULL);
+    p2l_book_key(key, EXCHANGE_BOOK, id, nullptr);
     if (!p2l_state_get(state, ORDER_BOOKS, key, &row))
         return 0;
     memcpy(terms->id, id, 32);
@@ -167,7 +167,7 @@ int p2l_ticker_read(const struct p2l_state *state, const uint8_t book[32], struc
 {
     uint8_t key[P2L_BOOK_KEY];
     uint64_t n[NUMBERS_MAX];
-    p2l_book_key(key, EXCHANGE_TICKER, book, NULL);
+    p2l_book_key(key, EXCHANGE_TICKER, book, nullptr);
     if (!p2l_numbers_read(state, key, n, NUMBERS_MAX))
         return 0;
     *ticker = (struct p2l_ticker){n[0], {n[1], n[2]}, n[3], n[4], n[5], n[6], n[7], n[8], n[9]};
@@ -180,7 +180,7 @@ int p2l_ticker_write(struct p2l_journal *journal, const uint8_t book[32], const 
         ticker->sequence, ticker->lots[SIDE_BUY], ticker->lots[SIDE_SELL], ticker->trades,    ticker->volume,
         ticker->turnover, ticker->first_price,    ticker->high_price,      ticker->low_price, ticker->last_price};
     uint8_t key[P2L_BOOK_KEY];
-    p2l_book_key(key, EXCHANGE_TICKER, book, NULL);
+    p2l_book_key(key, EXCHANGE_TICKER, book, nullptr);
     return p2l_numbers_write(journal, key, numbers, NUMBERS_MAX);
 }
 
@@ -233,7 +233,7 @@ int p2l_order_read(const struct p2l_state *state, const uint8_t id[32], struct p
 {
     uint8_t key[P2L_BOOK_KEY];
     struct p2l_span row;
-    p2l_book_key(key, EXCHANGE_OPEN, id, NULL);
+    p2l_book_key(key, EXCHANGE_OPEN, id, nullptr);
     if (!p2l_state_get(state, ORDER_BOOKS, key, &row))
         return 0;
     return p2l_order_decode(row, id, order) ? 1 : -1;
@@ -244,7 +244,7 @@ int p2l_order_write(struct p2l_journal *journal, const struct p2l_order *order)
     uint8_t key[P2L_BOOK_KEY], row[2 + ORDER_MAX];
     row[0] = 0x92;
     row[1] = 1;
-    p2l_book_key(key, EXCHANGE_OPEN, order->id, NULL);
+    p2l_book_key(key, EXCHANGE_OPEN, order->id, nullptr);
     return p2l_journal_put(journal, ORDER_BOOKS, key, row, (size_t)(write_order(row + 2, order) - row));
 }
 
@@ -296,7 +296,7 @@ int p2l_uncrossing_read(const struct p2l_state *state, const uint8_t book[32], s
     uint8_t key[P2L_BOOK_KEY];
     struct p2l_span row;
     struct p2l_reader reader;
-    p2l_book_key(key, EXCHANGE_UNCROSSING, book, NULL);
+    p2l_book_key(key, EXCHANGE_UNCROSSING, book, nullptr);
     if (!p2l_state_get(state, ORDER_BOOKS, key, &row))
         return 0;
     reader = p2l_reader_over(row);
@@ -322,7 +322,7 @@ int p2l_uncrossing_write(struct p2l_journal *journal, const uint8_t book[32], co
     }
     out = write_number(write_number(out, work->low), work->high);
     out = write_number(write_number(out, work->volume), work->newcomers);
-    p2l_book_key(key, EXCHANGE_UNCROSSING, book, NULL);
+    p2l_book_key(key, EXCHANGE_UNCROSSING, book, nullptr);
     return p2l_journal_put(journal, ORDER_BOOKS, key, row, (size_t)(out - row));
 }
 

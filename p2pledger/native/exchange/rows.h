@@ -12,7 +12,7 @@
 
 enum { P2L_BOOK_KEY = 81, P2L_POSITION = 16, P2L_REFERENCE_MAX = 2 + TRADING_REFERENCE_BYTES };
 
-/* The key of a row under one or two identifiers; `second` may be NULL. */
+/* The key of a row under one or two identifiers; `second` may be nullptr. */
 void p2l_book_key(uint8_t key[P2L_BOOK_KEY], uint8_t kind, const uint8_t first[32], const uint8_t *second);
 /* The key of a level (sequence 0) or of a place in the queue. Its first P2L_SIDE_PREFIX bytes name the side of the book, and the
  * position follows. */

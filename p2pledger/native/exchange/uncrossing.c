@@ -20,8 +20,8 @@ static int first_key(const struct p2l_book *book, uint8_t kind, uint8_t key[P2L_
 {
     struct p2l_cursor cursor;
     struct p2l_span found, row;
-    p2l_book_key(key, kind, book->terms->id, NULL);
-    p2l_cursor_open(&cursor, book->dealings->journal.state, ORDER_BOOKS, key, 1 + 32, NULL);
+    p2l_book_key(key, kind, book->terms->id, nullptr);
+    p2l_cursor_open(&cursor, book->dealings->journal.state, ORDER_BOOKS, key, 1 + 32, nullptr);
     if (!p2l_cursor_next(&cursor, &found, &row))
         return 0;
     memcpy(key, found.data, P2L_BOOK_KEY);
@@ -44,7 +44,7 @@ static int next_queued(const struct p2l_book *book, const struct p2l_uncrossing 
                        struct p2l_queued *queued)
 {
     const struct p2l_front *front = &work->fronts[side];
-    return p2l_book_best(book, side, front->has_after ? front->after : NULL, queued);
+    return p2l_book_best(book, side, front->has_after ? front->after : nullptr, queued);
 }
 
 static struct p2l_front front_at(const struct p2l_queued *queued, uint64_t price, uint64_t left)
@@ -113,7 +113,7 @@ static int count_newcomer(const struct p2l_book *book, struct p2l_uncrossing *wo
     struct p2l_asset *security = p2l_asset_find(dealings->assets, dealings->journal.state, book->terms->security);
     if (!(security->flags & ASSET_HOLDERS))
         return 1;
-    return p2l_asset_rules(security, dealings->conditions) != NULL &&
+    return p2l_asset_rules(security, dealings->conditions) != nullptr &&
            p2l_holders_count_newcomer(&security->rules, dealings->books, dealings->journal.state, party, &work->newcomers);
 }
 
@@ -142,7 +142,7 @@ static int screen(struct p2l_book *book, struct p2l_uncrossing *work, struct p2l
         return p2l_book_finish(book, order, TRADING_EXPIRED, P2L_REASON_OK, "");
     if (!p2l_beneficial_owner_of(journal->state, order->account, &party))
         return 0;
-    is_sub_account = party != order->account && p2l_customer_of(journal->state, order->account) != NULL;
+    is_sub_account = party != order->account && p2l_customer_of(journal->state, order->account) != nullptr;
     p2l_book_key(key, EXCHANGE_INTEREST, order->book, is_sub_account ? order->account : party);
     if (!read_interest(journal->state, key, work->round, interest))
         return 0;
@@ -193,7 +193,7 @@ static int step_matching(struct p2l_book *book, struct p2l_uncrossing *work)
 {
     struct p2l_queued best_bid, best_ask;
     struct p2l_order bid, ask;
-    const int has_bid = p2l_book_best(book, SIDE_BUY, NULL, &best_bid), has_ask = p2l_book_best(book, SIDE_SELL, NULL, &best_ask);
+    const int has_bid = p2l_book_best(book, SIDE_BUY, nullptr, &best_bid), has_ask = p2l_book_best(book, SIDE_SELL, nullptr, &best_ask);
     if (has_bid < 0 || has_ask < 0)
         return 0;
     if (!has_bid || !has_ask || best_bid.price < best_ask.price)
@@ -300,7 +300,7 @@ uint64_t p2l_book_uncross(struct p2l_exchange *exchange, const uint8_t id[32])
                        p2l_task_schedule(journal, book.dealings->time_ms, DUE_UNCROSS_BOOK, id)
                    ? steps
                    : 0;
-    p2l_book_key(key, EXCHANGE_UNCROSSING, id, NULL);
+    p2l_book_key(key, EXCHANGE_UNCROSSING, id, nullptr);
     return !p2l_journal_delete(journal, ORDER_BOOKS, key) ? 0 : steps > 0 ? steps : 1;
 }
 

@@ -3,6 +3,8 @@
 #ifndef P2L_NUMBERS_H
 #define P2L_NUMBERS_H
 
+#include <stdint.h>
+
 /* The first rules version of each gate. */
 enum {
     GATE_ACTIVATION_BY_OPERATION = 3,
@@ -635,7 +637,6 @@ enum {
     TRADING_MAX_ROUNDS = 4,
     TRADING_PAGE_STEPS = 32,
     TRADING_REFERENCE_BYTES = 64,
-    TRADING_NO_RATE = 10000000000,
     SIDE_BUY = 0,
     SIDE_SELL = 1,
     TIME_IN_FORCE_DAY = 0,
@@ -663,6 +664,7 @@ enum {
     STAGE_CLEARING = 3,
     STAGE_CLOSING = 4,
 };
+static constexpr uint64_t TRADING_NO_RATE = 10000000000;
 
 /* Corporate actions: the kind of the rows of holders, and ways of rounding. */
 enum {

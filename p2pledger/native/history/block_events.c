@@ -21,10 +21,10 @@ size_t p2l_moves_of_columns(const struct p2l_columns *columns, const uint8_t *co
         struct p2l_move *move = &moves[count];
         *move = (struct p2l_move){.number = (uint32_t)((size_t)first + one.transaction + 1), .sequence = (uint32_t)count,
                                   .source = one.source, .target = one.target, .operation = (uint8_t)one.code,
-                                  .has_reference = one.controller != NULL, .amount = one.amount,
+                                  .has_reference = one.controller != nullptr, .amount = one.amount,
                                   .payment_reference = one.payment_reference};
         memcpy(move->asset, one.asset, 16);
-        if (one.controller != NULL)
+        if (one.controller != nullptr)
             memcpy(move->reference, one.controller, 32);
     }
     return count;
@@ -62,7 +62,7 @@ size_t p2l_touches_of_report(struct p2l_span written, int64_t first, struct p2l_
 size_t p2l_touches_of_moves(const struct p2l_move *moves, size_t move_count, struct p2l_touch *touches, size_t count)
 {
     for (const struct p2l_move *move = moves; move < moves + move_count; move++)
-        if (move->reported != NULL && move->has_reference)
+        if (move->reported != nullptr && move->has_reference)
             touches[count++] = (struct p2l_touch){move->reported + 7, move->number, 0};
     return count;
 }

@@ -7,8 +7,8 @@
 void p2l_event_bytes(struct p2l_event *event, const uint8_t *bytes, size_t size)
 {
     p2l_event_byte(event, 0xc4);
-    p2l_event_byte(event, bytes != NULL ? (uint8_t)size : 0);
-    if (bytes != NULL) {
+    p2l_event_byte(event, bytes != nullptr ? (uint8_t)size : 0);
+    if (bytes != nullptr) {
         memcpy(event->data + event->size, bytes, size);
         event->size += size;
     }
@@ -79,8 +79,8 @@ void p2l_events_mark(struct p2l_events *events, const uint8_t mark[8], uint32_t 
 
 static const char *cause_of(const struct p2l_move *move)
 {
-    if (move->source == NULL || move->target == NULL)
-        return move->source == NULL ? "arrival" : "departure";
+    if (move->source == nullptr || move->target == nullptr)
+        return move->source == nullptr ? "arrival" : "departure";
     if (move->left == BUCKET_ESCROWED && p2l_move_stays(move))
         return "return";
     return move->left == BUCKET_SETTLING ? "settlement" : "owner";
@@ -88,7 +88,7 @@ static const char *cause_of(const struct p2l_move *move)
 
 static int has_two_accounts(const struct p2l_move *move)
 {
-    return move->source != NULL && move->target != NULL && !p2l_move_stays(move);
+    return move->source != nullptr && move->target != nullptr && !p2l_move_stays(move);
 }
 
 void p2l_move_begin(struct p2l_event *event, const struct p2l_move *move)
@@ -102,10 +102,10 @@ void p2l_move_begin(struct p2l_event *event, const struct p2l_move *move)
     p2l_event_number(event, move->amount);
     p2l_event_bytes(event, move->source, 32);
     p2l_event_byte(event, move->left);
-    p2l_event_bytes(event, move->left != BUCKET_FREE ? move->reference : NULL, 32);
+    p2l_event_bytes(event, move->left != BUCKET_FREE ? move->reference : nullptr, 32);
     p2l_event_bytes(event, move->target, 32);
     p2l_event_byte(event, move->came);
-    p2l_event_bytes(event, move->came != BUCKET_FREE ? move->reference : NULL, 32);
+    p2l_event_bytes(event, move->came != BUCKET_FREE ? move->reference : nullptr, 32);
     p2l_event_text(event, p2l_word(cause_of(move)));
     p2l_event_number(event, move->operation);
 }
@@ -113,7 +113,7 @@ void p2l_move_begin(struct p2l_event *event, const struct p2l_move *move)
 void p2l_move_end(struct p2l_events *events, const struct p2l_event *event, struct p2l_move *move)
 {
     const uint32_t offset = p2l_events_add(events, event), sequence = (uint32_t)(move - events->moves);
-    p2l_events_post_to_account(events, move->source != NULL ? move->source : move->target, move->number, sequence, offset);
+    p2l_events_post_to_account(events, move->source != nullptr ? move->source : move->target, move->number, sequence, offset);
     if (has_two_accounts(move))
         p2l_events_post_to_account(events, move->target, move->number, sequence, offset);
     p2l_events_post_to_security(events, move->asset, move->number, sequence, offset);
@@ -127,11 +127,11 @@ void p2l_event_cause(struct p2l_event *event, const char *cause, struct p2l_span
     p2l_event_text(event, p2l_word(cause));
     p2l_event_text(event, reference);
     p2l_event_text(event, detail);
-    if (subject != NULL)
+    if (subject != nullptr)
         p2l_event_bytes(event, subject, 32);
     else
         p2l_event_byte(event, 0xc0);
-    if (counterparty != NULL)
+    if (counterparty != nullptr)
         p2l_event_bytes(event, counterparty->data, counterparty->size);
     else
         p2l_event_byte(event, 0xc0);

@@ -14,7 +14,7 @@
 /* A movement of either kind that execution reports. `number` is that of its transaction from 1, or 0 for a scheduled task. */
 struct p2l_move {
     uint32_t number, sequence;
-    const uint8_t *reported; /* its P2L_MOVED bytes; NULL if it was read from the transaction */
+    const uint8_t *reported; /* its P2L_MOVED bytes; nullptr if it was read from the transaction */
     const uint8_t *source, *target;
     uint8_t operation, left, came, has_reference; /* `left` and `came` are buckets */
     uint8_t asset[16], reference[32];
@@ -88,7 +88,7 @@ static inline void p2l_event_number(struct p2l_event *event, uint64_t number)
 {
     event->size += p2l_write_uint(event->data + event->size, number);
 }
-/* Empty if `bytes` is NULL. */
+/* Empty if `bytes` is nullptr. */
 void p2l_event_bytes(struct p2l_event *event, const uint8_t *bytes, size_t size);
 /* Of at most P2L_CAUSE_TEXT_MAX bytes. */
 void p2l_event_text(struct p2l_event *event, struct p2l_span text);
@@ -111,12 +111,12 @@ void p2l_events_mark(struct p2l_events *events, const uint8_t mark[8], uint32_t 
 /* The event of a move: begin it, encode the business cause for its source and then for a different target, and end it. */
 void p2l_move_begin(struct p2l_event *event, const struct p2l_move *move);
 void p2l_move_end(struct p2l_events *events, const struct p2l_event *event, struct p2l_move *move);
-/* NULL stands for the move's reference as the subject, and for its other account as the counterparty. */
+/* nullptr stands for the move's reference as the subject, and for its other account as the counterparty. */
 void p2l_event_cause(struct p2l_event *event, const char *cause, struct p2l_span reference, struct p2l_span detail,
                      const uint8_t *subject, const struct p2l_span *counterparty);
 static inline int p2l_move_stays(const struct p2l_move *move)
 {
-    return move->source != NULL && move->target != NULL && memcmp(move->source, move->target, 32) == 0;
+    return move->source != nullptr && move->target != nullptr && memcmp(move->source, move->target, 32) == 0;
 }
 
 /* The next field as a text or as bytes. */

@@ -52,7 +52,7 @@ static int add_instruction(struct p2l_events *events, const uint8_t key[32], uin
     if (!p2l_instruction_read(events->after, key, &row) || !p2l_reference_of(&row, &reference) ||
         !status_of(events->after, &row, after) ||
         !(is_new || (p2l_instruction_read(events->before, key, &old) && status_of(events->before, &old, before))) ||
-        (strstr(before, "(OTHR)") != NULL && strcmp(before, after) != 0)) /* its follower has an event too */
+        (strstr(before, "(OTHR)") != nullptr && strcmp(before, after) != 0)) /* its follower has an event too */
         return 0;
     if ((leg_count = p2l_legs_of(events->after, key, legs, MAX_LEGS)) == 0 && row.has_pair)
         leg_count = p2l_legs_of(events->after, row.pair, legs, MAX_LEGS);
@@ -70,7 +70,7 @@ static int add_instruction(struct p2l_events *events, const uint8_t key[32], uin
     offset = p2l_events_add(events, &event);
 
     accounts[count++] = row.by;
-    if (row.counterparty != NULL)
+    if (row.counterparty != nullptr)
         accounts[count++] = row.counterparty;
     for (int i = 0; i < participants; i++)
         accounts[count++] = said[i].account;
@@ -186,12 +186,12 @@ static int compare_touches(const void *one, const void *other)
     return order != 0 ? order : (left->number > right->number) - (left->number < right->number);
 }
 
-/* Goes to the next record of one of the three tables; its key is NULL at the end. */
+/* Goes to the next record of one of the three tables; its key is nullptr at the end. */
 static int advance(struct p2l_merging *part)
 {
     const int status = p2l_record_next(&part->rest, &part->record);
     if (status <= 0)
-        part->record.key.data = NULL;
+        part->record.key.data = nullptr;
     return status == 0 || (status > 0 && part->record.key.size >= 32);
 }
 
@@ -209,13 +209,13 @@ int p2l_instruction_events(struct p2l_events *events)
     if (events->own[0].size + events->own[1].size + events->own[2].size > 0)
         qsort(events->touches, events->touch_count, sizeof *touch, compare_touches);
     for (;;) {
-        const uint8_t *key = NULL;
+        const uint8_t *key = nullptr;
         uint32_t writer = 0;
         int is_touched = 0;
         for (int i = 0; i < 3; i++)
-            if (parts[i].record.key.data != NULL && (key == NULL || memcmp(parts[i].record.key.data, key, 32) < 0))
+            if (parts[i].record.key.data != nullptr && (key == nullptr || memcmp(parts[i].record.key.data, key, 32) < 0))
                 key = parts[i].record.key.data;
-        if (key == NULL)
+        if (key == nullptr)
             break;
         for (int order; touch < end && (order = memcmp(touch->key, key, 32)) <= 0; touch++)
             if (order == 0) {
@@ -229,7 +229,7 @@ int p2l_instruction_events(struct p2l_events *events)
         if (parts[0].record.key.data == key) {
             if (position % P2L_AHEAD == 0)
                 load_ahead(events, parts[0].rest);
-            has_deletions |= parts[0].record.value.data == NULL;
+            has_deletions |= parts[0].record.value.data == nullptr;
             if (!add_instruction(events, key, position, writer)) {
                 uint8_t other[8];
                 p2l_store32(other, position);
@@ -239,7 +239,7 @@ int p2l_instruction_events(struct p2l_events *events)
             position++;
         }
         for (int i = 0; i < 3; i++)
-            while (parts[i].record.key.data != NULL && memcmp(parts[i].record.key.data, key, 32) == 0)
+            while (parts[i].record.key.data != nullptr && memcmp(parts[i].record.key.data, key, 32) == 0)
                 if (!advance(&parts[i]))
                     return 0;
     }

@@ -21,7 +21,7 @@ static inline int is_same(const uint8_t *one, const uint8_t *other)
     return memcmp(one, other, 32) == 0;
 }
 
-/* holder_of in conditions/parties.py. NULL if the row cannot be read. */
+/* holder_of in conditions/parties.py. nullptr if the row cannot be read. */
 static const uint8_t *party_of(const struct p2l_state *state, const uint8_t account[32])
 {
     struct p2l_span row;
@@ -31,7 +31,7 @@ static const uint8_t *party_of(const struct p2l_state *state, const uint8_t acco
     if (!p2l_state_get(state, OWNERS, account, &row))
         return account;
     reader = p2l_reader_over(row);
-    return p2l_read_array(&reader, &fields) && p2l_read_uint(&reader, &version) && p2l_read_bytes(&reader, 32, &owner) ? owner : NULL;
+    return p2l_read_array(&reader, &fields) && p2l_read_uint(&reader, &version) && p2l_read_bytes(&reader, 32, &owner) ? owner : nullptr;
 }
 
 /* The bit of an account's party; 0 if it cannot be read. */
@@ -39,9 +39,9 @@ static uint64_t party_bit(struct deal *deal, const struct p2l_state *state, cons
 {
     const uint8_t *party = party_of(state, account);
     int at = 0;
-    if (party == NULL)
+    if (party == nullptr)
         return 0;
-    if (party != account && p2l_customer_of(state, account) != NULL)
+    if (party != account && p2l_customer_of(state, account) != nullptr)
         party = account;
     while (at < deal->party_count && !is_same(deal->parties[at], party))
         at++;
@@ -50,7 +50,7 @@ static uint64_t party_bit(struct deal *deal, const struct p2l_state *state, cons
     return UINT64_C(1) << at;
 }
 
-/* ExecutedBlock._causes_of in reading/causes.py. `venue` may be NULL. 0 if a row cannot be read. */
+/* ExecutedBlock._causes_of in reading/causes.py. `venue` may be nullptr. 0 if a row cannot be read. */
 static int classify(struct deal *deal, const struct p2l_state *state, const uint8_t *venue)
 {
     const int count = deal->count;
@@ -59,7 +59,7 @@ static int classify(struct deal *deal, const struct p2l_state *state, const uint
     int pays[MAX_LEGS], has_labels = 0;
     deal->party_count = 0;
     deal->fees = 0;
-    if (venue != NULL && (of_venue = party_bit(deal, state, venue)) == 0)
+    if (venue != nullptr && (of_venue = party_bit(deal, state, venue)) == 0)
         return 0;
     for (int i = 0; i < count; i++) {
         deliverer[i] = party_bit(deal, state, deal->legs[i].deliverer);
@@ -118,7 +118,7 @@ static void add_transfer_cause(struct p2l_event *event, const char *cause, struc
     p2l_event_text(event, p2l_word(cause));
     p2l_event_text(event, p2l_word(""));
     p2l_event_text(event, payment_reference);
-    p2l_event_bytes(event, NULL, 0); /* no subject */
+    p2l_event_bytes(event, nullptr, 0); /* no subject */
     p2l_event_byte(event, 0xc0);     /* the counterparty is the other account */
 }
 
@@ -131,12 +131,12 @@ static void add_transfers(struct p2l_events *events, struct p2l_move *moves, siz
     deal.count = 0;
     for (struct p2l_move *move = moves; move < moves + count; move++)
         if (move->operation == TRANSFER) {
-            if (deal.count == MAX_LEGS || move->reported != NULL || p2l_move_stays(move))
+            if (deal.count == MAX_LEGS || move->reported != nullptr || p2l_move_stays(move))
                 return;
             deal.legs[deal.count] = (struct p2l_leg){.deliverer = move->source, .receiver = move->target, .asset = move->asset};
             transfers[deal.count++] = move;
         }
-    if (!classify(&deal, events->after, NULL))
+    if (!classify(&deal, events->after, nullptr))
         return;
     for (int i = 0; i < deal.count; i++) {
         p2l_move_begin(&event, transfers[i]);
@@ -173,14 +173,14 @@ static int read_terms(struct terms *terms, const struct p2l_events *events)
 {
     const struct p2l_instruction *row = &terms->halves[0];
     if (is_noted(events->noted, terms->id) || !p2l_instruction_read(events->after, terms->id, &terms->halves[0]) ||
-        (row->has_pair ? !p2l_instruction_read(events->after, row->pair, &terms->halves[1]) : row->counterparty != NULL))
+        (row->has_pair ? !p2l_instruction_read(events->after, row->pair, &terms->halves[1]) : row->counterparty != nullptr))
         return 0;
     for (int i = 0; i <= row->has_pair; i++)
         if (!p2l_reference_of(&terms->halves[i], &terms->references[i]) ||
             (terms->references[i].size > 9 && terms->references[i].data[8] == '/'))
             return 0;
     terms->deal.count = p2l_legs_of(events->after, terms->id, terms->deal.legs, MAX_LEGS);
-    return terms->deal.count > 0 && classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : NULL);
+    return terms->deal.count > 0 && classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : nullptr);
 }
 
 /* reference_of_side in settlement/rows.py. */
@@ -191,7 +191,7 @@ static struct p2l_span own_reference(const struct terms *terms, const struct p2l
             return terms->references[i];
     for (int i = 0; i < 2; i++) {
         const uint8_t *party = party_of(state, terms->halves[i].by), *own = party_of(state, account);
-        if (party != NULL && own != NULL && is_same(party, own))
+        if (party != nullptr && own != nullptr && is_same(party, own))
             return terms->references[i];
     }
     return p2l_word("");
@@ -201,17 +201,17 @@ static struct p2l_span own_reference(const struct terms *terms, const struct p2l
 static struct p2l_span receiver_of(const struct deal *deal, const struct p2l_move *move)
 {
     for (uint32_t is_fee = 0; is_fee < 2; is_fee++) {
-        const uint8_t *found = NULL;
+        const uint8_t *found = nullptr;
         for (int i = 0; i < deal->count; i++) {
             const struct p2l_leg *leg = &deal->legs[i];
             if ((deal->fees >> i & 1) != is_fee || !is_same(leg->deliverer, move->source) ||
                 memcmp(leg->asset, move->asset, 16) != 0)
                 continue;
-            if (found != NULL && !is_same(found, leg->receiver))
+            if (found != nullptr && !is_same(found, leg->receiver))
                 return p2l_word("");
             found = leg->receiver;
         }
-        if (found != NULL)
+        if (found != nullptr)
             return (struct p2l_span){found, 32};
     }
     return p2l_word("");
@@ -223,7 +223,7 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
     struct p2l_event event;
     struct p2l_span reference;
     int at = 0;
-    if (terms->id == NULL || !is_same(terms->id, move->reference)) {
+    if (terms->id == nullptr || !is_same(terms->id, move->reference)) {
         terms->id = move->reference;
         terms->is_ordinary = read_terms(terms, events);
     }
@@ -233,7 +233,7 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
     p2l_move_begin(&event, move);
     if (move->came == BUCKET_SETTLING) {
         const struct p2l_span receiver = receiver_of(deal, move);
-        p2l_event_cause(&event, "settlement_reservation", reference, p2l_word(""), NULL, &receiver);
+        p2l_event_cause(&event, "settlement_reservation", reference, p2l_word(""), nullptr, &receiver);
     } else {
         while (at < deal->count &&
                !(is_same(deal->legs[at].deliverer, move->source) && is_same(deal->legs[at].receiver, move->target) &&
@@ -241,9 +241,9 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
             at++;
         if (at == deal->count)
             return;
-        p2l_event_cause(&event, deal->causes[at][0], reference, p2l_word(""), NULL, NULL);
+        p2l_event_cause(&event, deal->causes[at][0], reference, p2l_word(""), nullptr, nullptr);
         reference = own_reference(terms, events->after, move->target);
-        p2l_event_cause(&event, deal->causes[at][1], reference, p2l_word(""), NULL, NULL);
+        p2l_event_cause(&event, deal->causes[at][1], reference, p2l_word(""), nullptr, nullptr);
     }
     p2l_move_end(events, &event, move);
 }
@@ -266,7 +266,7 @@ void p2l_movement_events(struct p2l_events *events)
     struct p2l_move *moves = events->moves;
     struct p2l_event event;
     struct terms terms;
-    terms.id = NULL;
+    terms.id = nullptr;
     for (size_t i = 0, first = 0, loaded = 0; i < events->move_count; i++) {
         struct p2l_move *move = &moves[i];
         if (p2l_move_stays(move) ? move->left == BUCKET_FREE && move->came == BUCKET_SETTLING
@@ -274,7 +274,7 @@ void p2l_movement_events(struct p2l_events *events)
             if (i >= loaded)
                 loaded = load_ahead(events, i);
             add_settlement(events, &terms, move);
-        } else if (move->source == NULL || move->target == NULL) { /* only a crossing */
+        } else if (move->source == nullptr || move->target == nullptr) { /* only a crossing */
             p2l_move_begin(&event, move);
             p2l_event_text(&event, p2l_word("register_transfer"));
             p2l_move_end(events, &event, move);

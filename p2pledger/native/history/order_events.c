@@ -95,16 +95,16 @@ static const struct book *book_of(struct exchange *exchange, const uint8_t id[32
     struct p2l_sha256 hash;
     struct text terms = {0};
     uint64_t quoted_per;
-    if (book->id != NULL && memcmp(book->id, id, 32) == 0)
+    if (book->id != nullptr && memcmp(book->id, id, 32) == 0)
         return book;
-    p2l_book_key(key, EXCHANGE_BOOK, id, NULL);
+    p2l_book_key(key, EXCHANGE_BOOK, id, nullptr);
     if (!open_row(exchange->events->after, key, &reader) || !p2l_read_bytes(&reader, 32, &book->venue) ||
         !p2l_read_bytes(&reader, 16, &book->security) || !p2l_read_bytes(&reader, 16, &book->money) ||
         !p2l_read_uint(&reader, &book->tick) || !p2l_read_uint(&reader, &book->lot) || !skip(&reader, 1) ||
         !p2l_read_uint(&reader, &book->tick_value) || !skip(&reader, 9) || !p2l_read_uint(&reader, &quoted_per) ||
         !p2l_span_read(&reader, 1, SYMBOL_MAX, &book->symbol) || book->tick == 0 || book->lot == 0 || book->tick_value == 0 ||
         p2l_is_money(exchange->events->after, book->security) != 0 || p2l_is_money(exchange->events->after, book->money) != 1)
-        return NULL;
+        return nullptr;
     /* tape_stream in history/execution_streams.py */
     append(&terms, (struct p2l_span){book->security, 16});
     append(&terms, (struct p2l_span){book->money, 16});
@@ -134,7 +134,7 @@ static int read_open(const struct p2l_state *state, struct p2l_known_order *orde
 {
     uint8_t key[P2L_BOOK_KEY];
     struct p2l_reader reader;
-    p2l_book_key(key, EXCHANGE_OPEN, order->id, NULL);
+    p2l_book_key(key, EXCHANGE_OPEN, order->id, nullptr);
     return open_row(state, key, &reader) && read_order(&reader, order);
 }
 
@@ -147,7 +147,7 @@ static int read_finished(const struct p2l_events *events, struct p2l_known_order
            p2l_read_uint(&reader, &order->reason) && p2l_span_read(&reader, 1, P2L_CAUSE_TEXT_MAX, &order->rule);
 }
 
-/* The entry of an order, with its totals so far. Its `book` is NULL if it is new. */
+/* The entry of an order, with its totals so far. Its `book` is nullptr if it is new. */
 static struct p2l_known_order *entry_of(struct p2l_events *events, const uint8_t id[32])
 {
     /* The time salts the hash, so that nobody can prepare identifiers for one slot. */
@@ -167,12 +167,12 @@ static struct p2l_known_order *entry_of(struct p2l_events *events, const uint8_t
 static struct p2l_known_order *open_order(struct p2l_events *events, const uint8_t id[32])
 {
     struct p2l_known_order *order = entry_of(events, id);
-    return order->book != NULL || read_open(events->before, order) ? order : NULL;
+    return order->book != nullptr || read_open(events->before, order) ? order : nullptr;
 }
 
 /* Executions ---------------------------------------------------------------------------------------------------- */
 
-/* `fill` and `replaced` may be NULL. */
+/* `fill` and `replaced` may be nullptr. */
 static void add_execution(struct exchange *exchange, const struct book *book, uint32_t transaction, int kind,
                           const struct p2l_known_order *order, const struct fill *fill, const struct p2l_known_order *replaced)
 {
@@ -182,7 +182,7 @@ static void add_execution(struct exchange *exchange, const struct book *book, ui
     const int has_ended = kind == CANCELLED_ORDER || kind == EXPIRED_ORDER;
     struct p2l_event event;
     uint32_t offset;
-    fill = fill != NULL ? fill : &NO_FILL;
+    fill = fill != nullptr ? fill : &NO_FILL;
     memcpy(event.data, "\x91\xdc\x00\x19", event.size = 4);
     p2l_event_number(&event, transaction);
     p2l_event_number(&event, number);
@@ -205,15 +205,15 @@ static void add_execution(struct exchange *exchange, const struct book *book, ui
     p2l_event_number(&event, fill->value);
     p2l_event_number(&event, fill->liquidity);
     p2l_event_bytes(&event, fill->counterparty, 32);
-    p2l_event_bytes(&event, replaced != NULL ? replaced->id : NULL, 32);
-    p2l_event_text(&event, replaced != NULL ? replaced->reference : p2l_word(""));
+    p2l_event_bytes(&event, replaced != nullptr ? replaced->id : nullptr, 32);
+    p2l_event_text(&event, replaced != nullptr ? replaced->reference : p2l_word(""));
     p2l_event_number(&event, has_ended ? order->reason : 0);
     p2l_event_text(&event, has_ended ? order->rule : p2l_word(""));
     offset = p2l_events_add(events, &event);
     p2l_events_post_to_stream(events, 'a', book->venue, 32, number, offset);
     if (memcmp(order->account, book->venue, 32) != 0)
         p2l_events_post_to_stream(events, 'a', order->account, 32, number, offset);
-    if (replaced != NULL)
+    if (replaced != nullptr)
         p2l_events_mark(events, replaced->id, P2L_IN_TABLE + ORDER_BOOKS);
     if (has_ended || order->filled == order->quantity)
         p2l_events_mark(events, order->id, P2L_IN_TABLE + ORDER_BOOKS);
@@ -234,25 +234,25 @@ static int add_reserve(struct exchange *exchange, struct p2l_move *move)
     struct p2l_events *events = exchange->events;
     const int is_release = move->left == BUCKET_ESCROWED;
     struct p2l_known_order *order = is_release ? open_order(events, move->reference) : entry_of(events, move->reference);
-    const struct p2l_known_order *replaced = NULL;
+    const struct p2l_known_order *replaced = nullptr;
     const struct book *book;
     struct p2l_event event;
     struct text detail = {0};
-    if (order == NULL || !(is_release || read_open(events->after, order) || read_finished(events, order)) ||
-        (book = book_of(exchange, order->book)) == NULL)
+    if (order == nullptr || !(is_release || read_open(events->after, order) || read_finished(events, order)) ||
+        (book = book_of(exchange, order->book)) == nullptr)
         return 0;
     append(&detail, p2l_word("book "));
     append(&detail, book->symbol);
     p2l_move_begin(&event, move);
     p2l_event_cause(&event, is_release ? "trading_release" : "trading_reservation", order->reference,
-                    (struct p2l_span){detail.data, detail.size}, NULL, NULL);
+                    (struct p2l_span){detail.data, detail.size}, nullptr, nullptr);
     p2l_move_end(events, &event, move);
     if (!is_release) {
-        if (order->replaces.size > 0 && (replaced = open_order(events, order->replaces.data)) == NULL)
+        if (order->replaces.size > 0 && (replaced = open_order(events, order->replaces.data)) == nullptr)
             return 0;
-        order->filled = replaced != NULL ? replaced->filled : 0;
-        order->value = replaced != NULL ? replaced->value : 0;
-        add_execution(exchange, book, move->number, replaced != NULL ? REPLACED_ORDER : ACCEPTED_ORDER, order, NULL, replaced);
+        order->filled = replaced != nullptr ? replaced->filled : 0;
+        order->value = replaced != nullptr ? replaced->value : 0;
+        add_execution(exchange, book, move->number, replaced != nullptr ? REPLACED_ORDER : ACCEPTED_ORDER, order, nullptr, replaced);
     } else if (move->operation == CANCEL_TRADING_ORDER) {
         struct p2l_known_order ended = {.id = order->id};
         if (!read_finished(events, &ended))
@@ -260,7 +260,7 @@ static int add_reserve(struct exchange *exchange, struct p2l_move *move)
         if (ended.status == TRADING_CANCELLED || ended.status == TRADING_EXPIRED) {
             *order = ended;
             add_execution(exchange, book, move->number, ended.status == TRADING_EXPIRED ? EXPIRED_ORDER : CANCELLED_ORDER, order,
-                          NULL, NULL);
+                          nullptr, nullptr);
         }
     }
     return 1;
@@ -273,7 +273,7 @@ static uint64_t price_of(const struct book *book, uint64_t quantity, uint64_t va
     if (lots == 0 || quantity % book->lot != 0 || value % lots != 0 || (value /= lots) % book->tick_value != 0)
         return 0;
     value /= book->tick_value;
-    return value <= UINT64_MAX / book->tick ? value * book->tick : 0;
+    return ckd_mul(&value, value, book->tick) ? 0 : value;
 }
 
 /* moves: the units, and then the money. */
@@ -289,7 +289,7 @@ static int add_trade(struct exchange *exchange, struct p2l_move *const moves[2])
     struct p2l_event event;
     struct text detail = {0};
     int has_work = 0, older;
-    if (orders[0] == NULL || orders[1] == NULL || (book = book_of(exchange, orders[0]->book)) == NULL ||
+    if (orders[0] == nullptr || orders[1] == nullptr || (book = book_of(exchange, orders[0]->book)) == nullptr ||
         memcmp(moves[0]->asset, book->security, 16) != 0 || memcmp(moves[1]->asset, book->money, 16) != 0 ||
         (fill.price = price_of(book, fill.quantity, fill.value)) == 0 ||
         (transaction == 0 && (has_work = p2l_uncrossing_read(events->before, book->id, &work)) < 0))
@@ -307,18 +307,18 @@ static int add_trade(struct exchange *exchange, struct p2l_move *const moves[2])
         if (memcmp(moves[own]->source, orders[own]->account, 32) != 0 || memcmp(moves[own]->target, orders[!own]->account, 32) != 0)
             return 0;
         p2l_move_begin(&event, moves[own]);
-        p2l_event_cause(&event, CAUSES[own], orders[own]->reference, text, NULL, NULL);
-        p2l_event_cause(&event, CAUSES[!own], orders[!own]->reference, text, orders[!own]->id, NULL);
+        p2l_event_cause(&event, CAUSES[own], orders[own]->reference, text, nullptr, nullptr);
+        p2l_event_cause(&event, CAUSES[!own], orders[!own]->reference, text, orders[!own]->id, nullptr);
         p2l_move_end(events, &event, moves[own]);
     }
     older = orders[0]->sequence > orders[1]->sequence;
     for (int is_newer = 0; is_newer < 2; is_newer++) {
         struct p2l_known_order *order = orders[older ^ is_newer];
         order->filled += fill.quantity;
-        order->value = order->value > UINT64_MAX - fill.value ? UINT64_MAX : order->value + fill.value;
+        order->value = p2l_saturating_add(order->value, fill.value);
         fill.liquidity = transaction == 0 && !(has_work && work.stage == STAGE_MATCHING) ? AUCTION : is_newer ? INCOMING : RESTING;
         fill.counterparty = orders[!(older ^ is_newer)]->account;
-        add_execution(exchange, book, transaction, FILL, order, &fill, NULL);
+        add_execution(exchange, book, transaction, FILL, order, &fill, nullptr);
     }
     return 1;
 }
@@ -326,7 +326,7 @@ static int add_trade(struct exchange *exchange, struct p2l_move *const moves[2])
 int p2l_order_events(struct p2l_events *events)
 {
     struct exchange exchange = {.events = events};
-    struct p2l_move *legs[2] = {NULL, NULL};
+    struct p2l_move *legs[2] = {nullptr, nullptr};
     events->order_count = 0;
     memset(events->order_slots, 0, events->slot_count * sizeof *events->order_slots);
     for (size_t i = 0; i < events->move_count; i++) {
@@ -339,14 +339,14 @@ int p2l_order_events(struct p2l_events *events)
         if (p2l_move_stays(move)) {
             if (!add_reserve(&exchange, move))
                 return 0;
-        } else if (legs[0] == NULL) {
+        } else if (legs[0] == nullptr) {
             legs[0] = move;
         } else {
             legs[1] = move;
             if (!add_trade(&exchange, legs))
                 return 0;
-            legs[0] = NULL;
+            legs[0] = nullptr;
         }
     }
-    return legs[0] == NULL;
+    return legs[0] == nullptr;
 }

@@ -26,23 +26,23 @@ static inline int compare_keys(struct p2l_span one, struct p2l_span other)
 int p2l_records_of_changes(const struct p2l_state *before, const struct p2l_state *after, unsigned table, int is_view,
                            uint64_t height, const uint8_t skipped[256], struct p2l_out *out)
 {
-    struct p2l_trade_changes *trades = is_view ? p2l_trade_changes_open(before, after, table, NULL) : NULL;
+    struct p2l_trade_changes *trades = is_view ? p2l_trade_changes_open(before, after, table, nullptr) : nullptr;
     struct p2l_cursor old, new;
     struct p2l_span key, was, is;
-    if (is_view && trades == NULL)
+    if (is_view && trades == nullptr)
         return P2L_NO_MEMORY;
-    p2l_cursor_open(&old, before, table, NULL, 0, NULL);
-    p2l_cursor_open(&new, after, table, NULL, 0, NULL);
+    p2l_cursor_open(&old, before, table, nullptr, 0, nullptr);
+    p2l_cursor_open(&new, after, table, nullptr, 0, nullptr);
     while (is_view ? p2l_trade_changes_next(trades, &key, &was, &is) : p2l_cursors_differ(&old, &new, &key, &was, &is))
         if (!skipped[key.data[0]]) {
-            put_head(out, key, height, is.data != NULL ? is.size + 1 : 0);
+            put_head(out, key, height, is.data != nullptr ? is.size + 1 : 0);
             p2l_out_put(out, is.data, is.size);
         } else if (!is_view) { /* The other rows of a skipped kind are not compared. */
             uint8_t last[P2L_KEY_WIDTH_MAX];
             memset(last, 255, sizeof last);
             last[0] = key.data[0];
-            p2l_cursor_open(&old, before, table, NULL, 0, last);
-            p2l_cursor_open(&new, after, table, NULL, 0, last);
+            p2l_cursor_open(&old, before, table, nullptr, 0, last);
+            p2l_cursor_open(&new, after, table, nullptr, 0, last);
         }
     p2l_trade_changes_close(trades);
     return P2L_OK;
@@ -149,7 +149,7 @@ int p2l_records_merge(struct p2l_merging *parts, struct p2l_merging **heap, size
                 compare_keys(heap[0]->record.key, record.key) == 0)
                 continue;
         }
-        if (selection->versions != P2L_CURRENT_ROWS || record.value.data != NULL) {
+        if (selection->versions != P2L_CURRENT_ROWS || record.value.data != nullptr) {
             p2l_out_put(out, record.whole.data, record.whole.size);
             written++;
         }

@@ -20,7 +20,7 @@ static inline void p2l_out_put(struct p2l_out *out, const void *data, size_t siz
 
 enum { P2L_RECORD_HEAD = 1 + 4, P2L_RECORD_OVERHEAD = P2L_RECORD_HEAD + 8 };
 struct p2l_record {
-    struct p2l_span whole, key, value; /* the data of the value is NULL in a deletion */
+    struct p2l_span whole, key, value; /* the data of the value is nullptr in a deletion */
     uint64_t height;
 };
 /* Takes the first record off `rest`. 1; 0 at the end; -1 if it is cut short. */
@@ -37,7 +37,7 @@ static inline int p2l_record_next(struct p2l_span *rest, struct p2l_record *reco
     record->whole = (struct p2l_span){rest->data, P2L_RECORD_OVERHEAD + key_size + size};
     record->key = (struct p2l_span){rest->data + P2L_RECORD_HEAD, key_size};
     record->height = p2l_load64(record->key.data + key_size);
-    record->value = (struct p2l_span){stored > 0 ? record->key.data + key_size + 8 : NULL, size};
+    record->value = (struct p2l_span){stored > 0 ? record->key.data + key_size + 8 : nullptr, size};
     rest->data += record->whole.size;
     rest->size -= record->whole.size;
     return 1;
@@ -69,7 +69,7 @@ struct p2l_merging {
 /* The caller sets `rest` of each part. `heap` has room for `count` pointers. P2L_OK or P2L_MALFORMED, like those below. */
 int p2l_records_merge(struct p2l_merging *parts, struct p2l_merging **heap, size_t count,
                       const struct p2l_selection *selection, struct p2l_out *out);
-/* The data of found->whole is NULL if the key has no version up to the height. */
+/* The data of found->whole is nullptr if the key has no version up to the height. */
 int p2l_records_find(struct p2l_span records, struct p2l_span key, uint64_t height, struct p2l_record *found);
 
 /* A filter has at least 8 bytes. */

@@ -38,7 +38,7 @@ const struct p2l_holder_rules *p2l_asset_rules(struct p2l_asset *asset, const st
 {
     if (asset->rules_read == 0)
         asset->rules_read = p2l_holder_rules_read(conditions, asset->name, asset->row, &asset->rules) ? 1 : -1;
-    return asset->rules_read > 0 ? &asset->rules : NULL;
+    return asset->rules_read > 0 ? &asset->rules : nullptr;
 }
 
 void p2l_assets_forget_rules(struct p2l_assets *assets)
@@ -51,11 +51,11 @@ int p2l_asset_count(struct p2l_asset *asset, struct p2l_conditions *conditions, 
                     const struct p2l_state *state, const uint8_t *source, const uint8_t *target, uint64_t amount,
                     struct p2l_rule *rule)
 {
-    const uint8_t *deliverer = NULL, *receiver = NULL;
+    const uint8_t *deliverer = nullptr, *receiver = nullptr;
     if (!(asset->flags & ASSET_HOLDERS))
         return P2L_REASON_OK;
-    if (p2l_asset_rules(asset, conditions) == NULL || (source != NULL && !p2l_beneficial_owner_of(state, source, &deliverer)) ||
-        (target != NULL && !p2l_beneficial_owner_of(state, target, &receiver)))
+    if (p2l_asset_rules(asset, conditions) == nullptr || (source != nullptr && !p2l_beneficial_owner_of(state, source, &deliverer)) ||
+        (target != nullptr && !p2l_beneficial_owner_of(state, target, &receiver)))
         return P2L_UNDECIDED;
     return p2l_holders_move(conditions, &asset->rules, books, state, deliverer, receiver, amount, rule);
 }

@@ -37,7 +37,7 @@ static inline int p2l_asset_is_judged(const struct p2l_asset *asset)
     return asset->is_readable && (asset->flags & ~(uint64_t)P2L_ASSET_JUDGED) == 0;
 }
 
-/* The rules of an asset with the flag HOLDERS, or NULL if they cannot be read. */
+/* The rules of an asset with the flag HOLDERS, or nullptr if they cannot be read. */
 const struct p2l_holder_rules *p2l_asset_rules(struct p2l_asset *asset, const struct p2l_conditions *conditions);
 
 /* The rules include the units in circulation. Call this after a crossing, and after one is taken back. */

@@ -113,24 +113,24 @@ const struct p2l_calendar *p2l_calendar_find(struct p2l_calendars *calendars, co
     if (name.size == 0)
         return &NO_CALENDAR;
     if (name.size > sizeof key)
-        return NULL;
+        return nullptr;
     memcpy(key, name.data, name.size);
     calendar = &calendars->known[(key[0] ^ key[name.size - 1] ^ name.size) % P2L_CALENDARS];
-    if (calendar->numbers != NULL && memcmp(calendar->key, key, sizeof key) == 0)
+    if (calendar->numbers != nullptr && memcmp(calendar->key, key, sizeof key) == 0)
         return calendar;
     free(calendar->numbers);
     memset(calendar, 0, sizeof *calendar);
     if (!p2l_state_get(state, CALENDARS, key, &row))
-        return NULL;
+        return nullptr;
     calendar->numbers = p2l_allocate(row.size * sizeof *calendar->numbers);
-    if (calendar->numbers == NULL)
-        return NULL;
+    if (calendar->numbers == nullptr)
+        return nullptr;
     memcpy(calendar->key, key, sizeof key);
     if (read_calendar(row, calendar) && read_netting(state, calendar))
         return calendar;
     free(calendar->numbers);
-    calendar->numbers = NULL;
-    return NULL;
+    calendar->numbers = nullptr;
+    return nullptr;
 }
 
 void p2l_calendars_free(struct p2l_calendars *calendars)
@@ -141,7 +141,7 @@ void p2l_calendars_free(struct p2l_calendars *calendars)
 
 /* Days ---------------------------------------------------------------------------------------------------------- */
 
-/* The numbers of a day in a list, or NULL. */
+/* The numbers of a day in a list, or nullptr. */
 static const uint64_t *find_day(const struct p2l_days *days, int64_t day)
 {
     size_t low = 0, high = days->count;
@@ -155,19 +155,19 @@ static const uint64_t *find_day(const struct p2l_days *days, int64_t day)
         else
             high = middle;
     }
-    return NULL;
+    return nullptr;
 }
 
 int p2l_calendar_is_closed(const struct p2l_calendar *calendar, int64_t day)
 {
-    return find_day(&calendar->closed_days, day) != NULL;
+    return find_day(&calendar->closed_days, day) != nullptr;
 }
 
 static int is_business_day(const struct p2l_calendar *calendar, int64_t day)
 {
-    if ((calendar->weekend >> ((day + FIRST_WEEKDAY) % 7) & 1) && find_day(&calendar->working_days, day) == NULL)
+    if ((calendar->weekend >> ((day + FIRST_WEEKDAY) % 7) & 1) && find_day(&calendar->working_days, day) == nullptr)
         return 0;
-    return find_day(&calendar->holidays, day) == NULL && !p2l_calendar_is_closed(calendar, day);
+    return find_day(&calendar->holidays, day) == nullptr && !p2l_calendar_is_closed(calendar, day);
 }
 
 /* A week has a business day, and holidays end: so there is one. */
@@ -216,7 +216,7 @@ int64_t p2l_calendar_opening_ms(const struct p2l_calendar *calendar, int64_t day
 int64_t p2l_calendar_cut_off_ms(const struct p2l_calendar *calendar, int64_t day)
 {
     const uint64_t *half = find_day(&calendar->half_days, day);
-    uint64_t minute = half != NULL ? half[1] : calendar->cut_off_minute;
+    uint64_t minute = half != nullptr ? half[1] : calendar->cut_off_minute;
     return minute == DAY_MINUTES ? minute_ms(calendar, day, minute) - 1 : minute_ms(calendar, day, minute) + 999;
 }
 
@@ -224,8 +224,8 @@ int64_t p2l_calendar_cut_off_ms(const struct p2l_calendar *calendar, int64_t day
 static int64_t settlement_ms(const struct p2l_calendar *calendar, int64_t day)
 {
     const uint64_t *half = find_day(&calendar->half_days, day);
-    uint64_t minute = half != NULL && half[2] != AS_ON_OTHER_DAYS ? half[2] : calendar->settlement_minute;
-    if (half != NULL && half[2] == AS_ON_OTHER_DAYS && minute >= half[1]) {
+    uint64_t minute = half != nullptr && half[2] != AS_ON_OTHER_DAYS ? half[2] : calendar->settlement_minute;
+    if (half != nullptr && half[2] == AS_ON_OTHER_DAYS && minute >= half[1]) {
         /* as long before the cut-off as on other days, but not before the opening */
         int64_t before = (int64_t)calendar->cut_off_minute - (int64_t)minute, moved = (int64_t)half[1] - before;
         minute = moved > (int64_t)calendar->opening_minute ? (uint64_t)moved : calendar->opening_minute;
@@ -259,7 +259,7 @@ static int64_t next_cycle_ms(const struct p2l_calendar *calendar, int64_t day, i
 {
     for (int turn = 0; turn < 2 && calendar->cycle_count != 0; turn++) {
         const uint64_t *half = find_day(&calendar->half_days, day);
-        uint64_t cut_off = half != NULL ? half[1] : calendar->cut_off_minute;
+        uint64_t cut_off = half != nullptr ? half[1] : calendar->cut_off_minute;
         for (size_t i = 0; i < calendar->cycle_count; i++) {
             uint64_t minute = calendar->cycle_minutes[i];
             int64_t close_ms = minute_ms(calendar, day, minute);

@@ -32,7 +32,7 @@ enum { P2L_CALENDARS = 8 };
 struct p2l_calendars {
     struct p2l_calendar known[P2L_CALENDARS];
 };
-/* The calendar of a name, or that of who names none; NULL where the rules in Python have to judge: there is none, or memory
+/* The calendar of a name, or that of who names none; nullptr where the rules in Python have to judge: there is none, or memory
  * runs out. It stays until the next one is asked for. */
 const struct p2l_calendar *p2l_calendar_find(struct p2l_calendars *calendars, const struct p2l_state *state,
                                              struct p2l_span name);

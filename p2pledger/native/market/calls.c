@@ -7,7 +7,7 @@
 #include "messagepack.h"
 
 enum { ADDRESS = 20, KEY = 81, ABANDON = -1 };
-_Static_assert((int)P2L_SECRET_WORDS >= (int)P2L_EVM_SEED_WORDS, "the secret of the books seeds the interpreter");
+static_assert((int)P2L_SECRET_WORDS >= (int)P2L_EVM_SEED_WORDS, "the secret of the books seeds the interpreter");
 
 static const uint8_t ZERO[32], SYSTEM_ADDRESS[ADDRESS] = {[17] = 1}, SLOT_HEAD[4] = {0x92, 1, 0xc4, 32};
 
@@ -68,7 +68,7 @@ static void put(struct run *run, struct p2l_buffer *buffer, const void *bytes, s
     if (size > buffer->capacity - buffer->size) {
         const size_t capacity = 2 * (buffer->size + size) + 256;
         void *memory = p2l_reallocate(buffer->bytes, capacity);
-        if (memory == NULL) {
+        if (memory == nullptr) {
             run->lacks_memory = 1;
             return;
         }
@@ -131,7 +131,7 @@ static int is_program_at(const struct p2l_state *state, const uint8_t *address)
     struct p2l_cursor cursor;
     struct p2l_span key, value;
     memcpy(prefix + 1, address, ADDRESS);
-    p2l_cursor_open(&cursor, state, PROGRAMS, prefix, sizeof prefix, NULL);
+    p2l_cursor_open(&cursor, state, PROGRAMS, prefix, sizeof prefix, nullptr);
     return p2l_cursor_next(&cursor, &key, &value);
 }
 
@@ -142,14 +142,14 @@ static int is_unguarded(struct p2l_span account)
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) && (flags & ~(uint64_t)ACCOUNT_PROGRAM) == 0;
 }
 
-/* The one account with this address, if no guard watches it; else NULL. */
+/* The one account with this address, if no guard watches it; else nullptr. */
 static const uint8_t *unguarded_account_at(const struct p2l_state *state, const uint8_t *address)
 {
     struct p2l_cursor cursor;
     struct p2l_span key, value, second;
-    p2l_cursor_open(&cursor, state, ACCOUNTS, address, ADDRESS, NULL);
+    p2l_cursor_open(&cursor, state, ACCOUNTS, address, ADDRESS, nullptr);
     if (!p2l_cursor_next(&cursor, &key, &value) || !is_unguarded(value) || p2l_cursor_next(&cursor, &second, &value))
-        return NULL;
+        return nullptr;
     return key.data;
 }
 
@@ -183,7 +183,7 @@ static int write_program(struct run *run)
     put_uint(run, row, run->rules_version);
     put_uint(run, row, run->slots);
     put_uint(run, row, run->used_slots);
-    put_bytes(run, row, NULL, 0);
+    put_bytes(run, row, nullptr, 0);
     return !run->lacks_memory &&
            p2l_journal_put(&run->dealings->journal, PROGRAMS, key_of(run, key, PROGRAM_ROW, ZERO), row->bytes, row->size);
 }
@@ -193,7 +193,7 @@ static struct allowance *allowance_of(struct run *run, const uint8_t *asset)
     for (size_t i = 0; i < run->allowance_count; i++)
         if (memcmp(run->allowances[i].asset, asset, 16) == 0)
             return &run->allowances[i];
-    return NULL;
+    return nullptr;
 }
 
 static int read_allowances(struct run *run)
@@ -205,7 +205,7 @@ static int read_allowances(struct run *run)
     while (run->allowance_count < count) {
         struct allowance each;
         if (!p2l_read_fields(&reader, 2) || !p2l_read_bytes(&reader, 16, &each.asset) ||
-            !p2l_read_uint(&reader, &each.amount) || allowance_of(run, each.asset) != NULL)
+            !p2l_read_uint(&reader, &each.amount) || allowance_of(run, each.asset) != nullptr)
             return 0;
         run->allowances[run->allowance_count++] = each;
     }
@@ -240,19 +240,19 @@ static void count_event_bytes(struct run *run)
 
 /* System functions ---------------------------------------------------------------------------------------------- */
 
-/* The last `width` bytes of an argument whose others are zero; else NULL. */
+/* The last `width` bytes of an argument whose others are zero; else nullptr. */
 static const uint8_t *argument(const struct p2l_evm_system_call *call, size_t index, size_t width)
 {
     const size_t end = 4 + 32 * (index + 1);
     return call->data.size >= end && memcmp(call->data.data + end - 32, ZERO, 32 - width) == 0 ? call->data.data + end - width
-                                                                                                : NULL;
+                                                                                                : nullptr;
 }
 
-/* The asset, if it exists and has no flags; else NULL. */
+/* The asset, if it exists and has no flags; else nullptr. */
 static const struct p2l_asset *plain_asset(struct run *run, const uint8_t *name)
 {
     const struct p2l_asset *asset = p2l_asset_find(run->dealings->assets, run->state, name);
-    return asset->is_there && asset->is_readable && asset->flags == 0 ? asset : NULL;
+    return asset->is_there && asset->is_readable && asset->flags == 0 ? asset : nullptr;
 }
 
 /* Room for one row was reserved. */
@@ -268,7 +268,7 @@ static int move(struct run *run, const uint8_t *asset, const uint8_t *source, co
     struct p2l_books *books = run->dealings->books;
     struct p2l_books_row *from, *to;
     struct p2l_buffer *item;
-    if (plain_asset(run, asset) == NULL)
+    if (plain_asset(run, asset) == nullptr)
         return 0;
     if (amount == 0)
         return 1;
@@ -276,7 +276,7 @@ static int move(struct run *run, const uint8_t *asset, const uint8_t *source, co
         return 0;
     from = holding_of(run, asset, source);
     to = holding_of(run, asset, target);
-    if (from == NULL || to == NULL || from->amounts[0] < amount || to->amounts[0] + to->amounts[1] > UINT64_MAX - amount)
+    if (from == nullptr || to == nullptr || from->amounts[0] < amount || to->amounts[0] + to->amounts[1] > UINT64_MAX - amount)
         return 0;
     p2l_books_note(books, from);
     p2l_books_note(books, to);
@@ -293,10 +293,10 @@ static int move(struct run *run, const uint8_t *asset, const uint8_t *source, co
 static int take(struct run *run, const struct p2l_evm_system_call *call, const uint8_t *asset)
 {
     const uint8_t *amount = argument(call, 1, 8);
-    struct allowance *allowance = call->depth == 0 ? allowance_of(run, asset) : NULL;
-    if (amount == NULL || p2l_load64(amount) > (allowance != NULL ? allowance->amount : 0))
+    struct allowance *allowance = call->depth == 0 ? allowance_of(run, asset) : nullptr;
+    if (amount == nullptr || p2l_load64(amount) > (allowance != nullptr ? allowance->amount : 0))
         return 0;
-    if (allowance != NULL)
+    if (allowance != nullptr)
         allowance->amount -= p2l_load64(amount);
     return move(run, asset, run->call->by, run->call->program, p2l_load64(amount));
 }
@@ -304,10 +304,10 @@ static int take(struct run *run, const struct p2l_evm_system_call *call, const u
 static int pay(struct run *run, const struct p2l_evm_system_call *call, const uint8_t *asset)
 {
     const uint8_t *address = argument(call, 1, ADDRESS), *amount = argument(call, 2, 8), *target;
-    if (address == NULL || amount == NULL)
+    if (address == nullptr || amount == nullptr)
         return 0;
     target = unguarded_account_at(run->state, address);
-    return target != NULL && memcmp(target, run->call->program, 32) != 0 &&
+    return target != nullptr && memcmp(target, run->call->program, 32) != 0 &&
            move(run, asset, run->call->program, target, p2l_load64(amount));
 }
 
@@ -317,21 +317,21 @@ static int read_number(struct run *run, const struct p2l_evm_system_call *call, 
 {
     const struct p2l_asset *asset;
     if (selector == SYSTEM_ALLOWANCE) {
-        const struct allowance *allowance = call->depth == 0 ? allowance_of(run, name) : NULL;
-        *number = allowance != NULL ? allowance->amount : 0;
+        const struct allowance *allowance = call->depth == 0 ? allowance_of(run, name) : nullptr;
+        *number = allowance != nullptr ? allowance->amount : 0;
         return 1;
     }
     asset = plain_asset(run, name);
-    if (asset != NULL && selector == SYSTEM_DECIMALS) {
+    if (asset != nullptr && selector == SYSTEM_DECIMALS) {
         struct p2l_reader reader = p2l_reader_over(asset->row);
         uint64_t flags, kind;
         return p2l_read_versioned(&reader, 8) && p2l_read_uint(&reader, &flags) && p2l_read_uint(&reader, &kind) &&
                p2l_read_uint(&reader, number);
     }
-    if (asset != NULL && selector == SYSTEM_HOLDING && p2l_books_reserve(run->dealings->books, 1)) {
+    if (asset != nullptr && selector == SYSTEM_HOLDING && p2l_books_reserve(run->dealings->books, 1)) {
         const struct p2l_books_row *holding = holding_of(run, name, run->call->program);
-        *number = holding != NULL ? holding->amounts[0] : 0;
-        return holding != NULL;
+        *number = holding != nullptr ? holding->amounts[0] : 0;
+        return holding != nullptr;
     }
     return 0;
 }
@@ -387,7 +387,7 @@ static int host_system(void *context, struct p2l_evm_system_call *call)
     struct p2l_buffer *item;
     uint64_t number;
     int32_t selector;
-    if (asset == NULL || memcmp(asset + 16, ZERO, 16) != 0)
+    if (asset == nullptr || memcmp(asset + 16, ZERO, 16) != 0)
         return ABANDON;
     selector = (int32_t)p2l_load32(call->data.data);
     if (selector == SYSTEM_TAKE || selector == SYSTEM_PAY) {

@@ -130,10 +130,10 @@ int p2l_channel_append(struct p2l_dealings *dealings, const struct p2l_columns *
     uint8_t key[KEY] = {CHANNEL_ROW}, value[ROW_MAX], running_hash[32], *out;
     struct channel channel;
     struct p2l_span row;
-    int reason = p2l_permission_check(dealings->conditions, APPEND_ENTRY, entry->by, NULL, 0, &dealings->rule);
+    int reason = p2l_permission_check(dealings->conditions, APPEND_ENTRY, entry->by, nullptr, 0, &dealings->rule);
     if (reason != P2L_REASON_OK)
         return reason;
-    if (memchr(entry->name.data, 0, entry->name.size) != NULL)
+    if (memchr(entry->name.data, 0, entry->name.size) != nullptr)
         return P2L_UNDECIDED;
     memcpy(key + 1, entry->owner, 32);
     memcpy(key + 33, entry->name.data, entry->name.size);

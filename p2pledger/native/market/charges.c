@@ -15,7 +15,7 @@ struct ends {
 
 static int is_same(const uint8_t *one, const uint8_t *other)
 {
-    return one != NULL && other != NULL && memcmp(one, other, 32) == 0;
+    return one != nullptr && other != nullptr && memcmp(one, other, 32) == 0;
 }
 
 static int is_end_of_delivery(const struct ends *ends, const uint8_t *party, int end)
@@ -59,7 +59,7 @@ int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const
                       const uint8_t *venue)
 {
     struct ends ends = {.kinds = kinds, .count = count};
-    const uint8_t *first_firm = NULL;
+    const uint8_t *first_firm = nullptr;
     int is_within_firm = 1;
     if (is_plain_exchange(legs, count))
         return 1;
@@ -69,7 +69,7 @@ int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const
             return 0;
         if (kinds[i] == KIND_MONEY)
             continue;
-        if (first_firm == NULL)
+        if (first_firm == nullptr)
             first_firm = ends.of[i][DELIVERER];
         is_within_firm &= is_same(first_firm, ends.of[i][DELIVERER]) && is_same(first_firm, ends.of[i][RECEIVER]);
     }
@@ -77,7 +77,7 @@ int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const
         ends.of[i][DELIVERER] = legs[i].deliverer;
         ends.of[i][RECEIVER] = legs[i].receiver;
     }
-    if (venue != NULL && !is_within_firm && !p2l_holder_of(state, venue, &venue))
+    if (venue != nullptr && !is_within_firm && !p2l_holder_of(state, venue, &venue))
         return 0;
     for (int i = 0; i < count; i++)
         legs[i].is_charge = kinds[i] == KIND_MONEY && is_charge(&ends, ends.of[i][DELIVERER], ends.of[i][RECEIVER], venue);

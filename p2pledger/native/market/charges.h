@@ -5,7 +5,7 @@
 
 #include "market/instructions.h"
 
-/* Sets `is_charge` of each leg. `kinds` are those of their assets, and `venue` is the place of trade or NULL.
+/* Sets `is_charge` of each leg. `kinds` are those of their assets, and `venue` is the place of trade or nullptr.
  * Returns 0 to leave the case to Python. */
 int p2l_charges_label(const struct p2l_state *state, struct p2l_leg *legs, const uint64_t *kinds, int count,
                       const uint8_t *venue);
@@ -23,7 +23,7 @@ struct p2l_funding {
 /* 0 if the count is negative, or an account's proceeds exceed 64 bits. */
 int p2l_funding_find(const struct p2l_leg *legs, int count, struct p2l_funding *funding);
 
-/* 0 if has_split_price in charges.py is certain to be false. `venue` may be NULL. */
+/* 0 if has_split_price in charges.py is certain to be false. `venue` may be nullptr. */
 int p2l_may_have_split_price(const struct p2l_leg *legs, int count, const uint8_t *venue);
 
 #endif

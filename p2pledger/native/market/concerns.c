@@ -22,7 +22,7 @@ static int has_freeze(const struct p2l_state *state, const uint8_t *subject, int
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     memcpy(prefix, subject, 32);
-    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, NULL);
+    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row)) {
         struct p2l_reader reader = p2l_reader_over(row);
         uint64_t holds, base, takes, all_hold;
@@ -39,12 +39,12 @@ const uint8_t *p2l_sub_account_broker(const struct p2l_state *state, const uint8
     struct p2l_reader reader;
     const uint8_t *broker, *custodian, *omnibus;
     uint64_t tier, kind;
-    if (p2l_customer_of(state, account) == NULL || !p2l_state_get(state, OWNERS, account, &row))
-        return NULL;
+    if (p2l_customer_of(state, account) == nullptr || !p2l_state_get(state, OWNERS, account, &row))
+        return nullptr;
     reader = p2l_reader_over(row);
     if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, &broker) || !p2l_read_bytes(&reader, 32, &custodian) ||
         !p2l_read_uint(&reader, &tier) || !p2l_read_uint(&reader, &kind) || !p2l_read_bytes(&reader, 32, &omnibus))
-        return NULL;
+        return nullptr;
     *is_frozen = p2l_state_count(state, ORDERS_OVER) > 0 && (has_freeze(state, omnibus, 1) || has_freeze(state, broker, 0));
     return broker;
 }
@@ -55,11 +55,11 @@ static uint64_t inherited_flags(const struct p2l_state *state, const uint8_t *ac
 {
     const uint8_t *broker, *customer = p2l_customer_of(state, account);
     int is_frozen = 0;
-    if (customer == NULL)
+    if (customer == nullptr)
         return 0;
     if (!p2l_holder_of(state, account, &broker))
         return UINT64_MAX;
-    if (p2l_state_count(state, ORDERS_OVER) > 0 && p2l_sub_account_broker(state, account, &is_frozen) != NULL && is_frozen)
+    if (p2l_state_count(state, ORDERS_OVER) > 0 && p2l_sub_account_broker(state, account, &is_frozen) != nullptr && is_frozen)
         return ACCOUNT_EXPELLED;
     return (p2l_account_flags(state, customer) | p2l_account_flags(state, broker)) & ACCOUNT_EXPELLED;
 }
@@ -81,10 +81,10 @@ uint64_t p2l_account_flags(const struct p2l_state *state, const uint8_t *account
 {
     struct p2l_resolved_account *resolved = p2l_memo_account(state, account);
     uint64_t flags;
-    if (resolved != NULL && resolved->has_flags)
+    if (resolved != nullptr && resolved->has_flags)
         return resolved->flags;
     flags = read_flags(state, account);
-    if (resolved != NULL) {
+    if (resolved != nullptr) {
         resolved = p2l_memo_account(state, account); /* Its customer or broker may have taken the entry. */
         resolved->flags = flags;
         resolved->has_flags = 1;
@@ -96,7 +96,7 @@ static int has_rows_over(const struct p2l_state *state, const uint8_t *prefix, s
 {
     struct p2l_cursor cursor;
     struct p2l_span key, row;
-    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, size, NULL);
+    p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, size, nullptr);
     return p2l_cursor_next(&cursor, &key, &row);
 }
 
@@ -146,7 +146,7 @@ int p2l_may_hold_proceeds(const struct p2l_state *state, const uint8_t *account,
     struct p2l_span key, row;
     if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY)
         return 1;
-    p2l_cursor_open(&cursor, state, ORDERS_OVER, account, 32, NULL);
+    p2l_cursor_open(&cursor, state, ORDERS_OVER, account, 32, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row)) /* An attachment contains the reference of its spot. */
         for (size_t at = 0; at + 32 <= row.size; at++)
             if (memcmp(row.data + at, instruction, 32) == 0)

@@ -11,7 +11,7 @@
 
 enum { P2L_ACCOUNT_BY_ASSET = ACCOUNT_ORDERED | ACCOUNT_INDEBTED };
 
-/* The broker that signs for a sub-account, or NULL for any other account. `is_frozen`: whether a lasting freeze covers all assets
+/* The broker that signs for a sub-account, or nullptr for any other account. `is_frozen`: whether a lasting freeze covers all assets
  * of its omnibus account. */
 const uint8_t *p2l_sub_account_broker(const struct p2l_state *state, const uint8_t *account, int *is_frozen);
 

@@ -15,7 +15,7 @@ static const struct p2l_span COUNTRY = {(const uint8_t *)"country", 7};
 
 struct permission {
     const uint8_t *name;                              /* 32 bytes, padded with zeros */
-    const uint8_t *party, *instrument_class, *keeper; /* party, keeper: NULL for all of them; keeper: a register */
+    const uint8_t *party, *instrument_class, *keeper; /* party, keeper: nullptr for all of them; keeper: a register */
     size_t class_size;
     uint64_t denies, role, most_amount, from_ms, until_ms;
     unsigned operations; /* bits of operation_bit() */
@@ -47,9 +47,9 @@ struct p2l_conditions *p2l_conditions_open(const struct p2l_state *state, uint64
     struct p2l_conditions *conditions;
     for (size_t i = 0; i < sizeof TABLES / sizeof *TABLES; i++)
         if (p2l_state_width(state, TABLES[i].table) != TABLES[i].width)
-            return NULL;
+            return nullptr;
     conditions = p2l_allocate(sizeof *conditions);
-    if (conditions != NULL) {
+    if (conditions != nullptr) {
         memset(conditions, 0, sizeof *conditions);
         conditions->state = state;
         conditions->time_ms = time_ms;
@@ -59,7 +59,7 @@ struct p2l_conditions *p2l_conditions_open(const struct p2l_state *state, uint64
 
 void p2l_conditions_close(struct p2l_conditions *conditions)
 {
-    if (conditions != NULL)
+    if (conditions != nullptr)
         free(conditions->permissions);
     free(conditions);
 }
@@ -68,20 +68,20 @@ int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const u
 {
     struct p2l_resolved_account *resolved = p2l_memo_account(state, account);
     struct p2l_span row;
-    const uint8_t *owner = NULL;
+    const uint8_t *owner = nullptr;
     *holder = account;
-    if (resolved != NULL && resolved->has_owner) {
+    if (resolved != nullptr && resolved->has_owner) {
         owner = resolved->owner;
     } else if (p2l_state_get(state, OWNERS, account, &row)) {
         struct p2l_reader reader = p2l_reader_over(row);
         if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, &owner))
             return 0;
     }
-    if (resolved != NULL) {
+    if (resolved != nullptr) {
         resolved->owner = owner;
         resolved->has_owner = 1;
     }
-    if (owner != NULL)
+    if (owner != nullptr)
         *holder = owner;
     return 1;
 }
@@ -94,15 +94,15 @@ static const uint8_t *read_customer(const struct p2l_state *state, const uint8_t
     const uint8_t *customer;
     memcpy(key + 1, account, 32);
     if (p2l_state_width(state, SHARED) != sizeof key || !p2l_state_get(state, SHARED, key, &row))
-        return NULL;
+        return nullptr;
     reader = p2l_reader_over(row);
-    return p2l_read_versioned(&reader, 3) && p2l_read_bytes(&reader, 32, &customer) ? customer : NULL;
+    return p2l_read_versioned(&reader, 3) && p2l_read_bytes(&reader, 32, &customer) ? customer : nullptr;
 }
 
 const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *account)
 {
     struct p2l_resolved_account *resolved = p2l_memo_account(state, account);
-    if (resolved == NULL)
+    if (resolved == nullptr)
         return read_customer(state, account);
     if (!resolved->has_customer) {
         resolved->customer = read_customer(state, account);
@@ -123,7 +123,7 @@ int p2l_beneficial_owner_of(const struct p2l_state *state, const uint8_t *accoun
     if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, owner) || !p2l_read_bytes(&reader, 32, &custodian))
         return 0;
     /* A sub-account's party is also its custodian, so other accounts rarely need the second search. */
-    if (memcmp(*owner, custodian, 32) == 0 && (customer = p2l_customer_of(state, account)) != NULL)
+    if (memcmp(*owner, custodian, 32) == 0 && (customer = p2l_customer_of(state, account)) != nullptr)
         *owner = customer;
     return 1;
 }
@@ -134,7 +134,7 @@ int p2l_same_party(const struct p2l_state *state, const uint8_t *one, const uint
     if (!p2l_holder_of(state, one, &first) || !p2l_holder_of(state, other, &second))
         return -1;
     return memcmp(first, second, 32) == 0 &&
-           (memcmp(one, other, 32) == 0 || (p2l_customer_of(state, one) == NULL && p2l_customer_of(state, other) == NULL));
+           (memcmp(one, other, 32) == 0 || (p2l_customer_of(state, one) == nullptr && p2l_customer_of(state, other) == nullptr));
 }
 
 /* Something that holds up to a moment, the moment itself included; 0 is without end. */
@@ -170,7 +170,7 @@ static int find_claim(const struct p2l_conditions *conditions, const uint8_t *su
     memcpy(prefix, subject, 32);
     memcpy(prefix + 32, topic.data, topic.size);
     memcpy(trusted, prefix + 32, TOPIC_SIZE);
-    p2l_cursor_open(&cursor, conditions->state, CLAIMS, prefix, sizeof prefix, NULL);
+    p2l_cursor_open(&cursor, conditions->state, CLAIMS, prefix, sizeof prefix, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row)) {
         struct p2l_reader reader = p2l_reader_over(row);
         uint64_t since_ms, until_ms;
@@ -380,14 +380,14 @@ static unsigned operation_bit(uint64_t operation)
     return 0;
 }
 
-/* A byte string of `width`, or an empty one: then NULL. */
+/* A byte string of `width`, or an empty one: then nullptr. */
 static int read_optional(struct p2l_reader *reader, size_t width, const uint8_t **bytes)
 {
     size_t start = reader->position;
     if (!p2l_read_binary(reader, 0, width, bytes))
         return 0;
     if (reader->position - start < 2 + width) {
-        *bytes = NULL;
+        *bytes = nullptr;
         return reader->position - start == 2;
     }
     return 1;
@@ -425,9 +425,9 @@ static int read_permissions(struct p2l_conditions *conditions)
     if (count == 0)
         return 1;
     conditions->permissions = p2l_allocate(count * sizeof *conditions->permissions);
-    if (conditions->permissions == NULL)
+    if (conditions->permissions == nullptr)
         return 0;
-    p2l_cursor_open(&cursor, conditions->state, PERMISSIONS, NULL, 0, NULL);
+    p2l_cursor_open(&cursor, conditions->state, PERMISSIONS, nullptr, 0, nullptr);
     while (read < count && p2l_cursor_next(&cursor, &key, &row)) {
         conditions->permissions[read].name = key.data;
         if (!read_permission(row, &conditions->permissions[read]))
@@ -447,7 +447,7 @@ static int has_role(const struct p2l_conditions *conditions, const uint8_t *part
     uint64_t count;
     if (role >= sizeof NAMES / sizeof *NAMES)
         return -1;
-    if (party == NULL)
+    if (party == nullptr)
         return 0;
     if (find_party(conditions, party, &reader) != 1 || !p2l_read_array(&reader, &count))
         return -1;
@@ -460,14 +460,14 @@ static int has_role(const struct p2l_conditions *conditions, const uint8_t *part
     return 0;
 }
 
-/* The party of an account, or NULL; 0 if the rows cannot be read. */
+/* The party of an account, or nullptr; 0 if the rows cannot be read. */
 static int read_party(const struct p2l_conditions *conditions, const uint8_t *account, const uint8_t **party)
 {
     struct p2l_span row;
     if (!p2l_holder_of(conditions->state, account, party))
         return 0;
     if (*party == account && !p2l_state_get(conditions->state, PARTIES, account, &row))
-        *party = NULL;
+        *party = nullptr;
     return 1;
 }
 
@@ -499,8 +499,8 @@ enum { ROLES_KEPT = 32 };
 static int concerns(const struct p2l_conditions *conditions, const struct permission *permission,
                     const uint8_t *account, const uint8_t *party, uint64_t amount, uint8_t roles[ROLES_KEPT])
 {
-    if (permission->party != NULL && memcmp(permission->party, account, 32) != 0 &&
-        (party == NULL || memcmp(permission->party, party, 32) != 0))
+    if (permission->party != nullptr && memcmp(permission->party, account, 32) != 0 &&
+        (party == nullptr || memcmp(permission->party, party, 32) != 0))
         return 0;
     if (conditions->time_ms < permission->from_ms || !holds_until(permission->until_ms, conditions->time_ms))
         return 0;
@@ -529,7 +529,7 @@ static int refuse_by_permission(struct p2l_rule *rule, const struct permission *
 static int check_permissions(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
                              uint64_t amount, int is_money, int is_allowed, struct p2l_rule *rule)
 {
-    const struct permission *closing = NULL; /* the first that allows the operation to anybody */
+    const struct permission *closing = nullptr; /* the first that allows the operation to anybody */
     const uint8_t *party;
     struct p2l_span instrument_class = {(const uint8_t *)"", 0};
     struct p2l_reader reader;
@@ -541,7 +541,7 @@ static int check_permissions(struct p2l_conditions *conditions, uint64_t operati
     if (!(conditions->operations & operation_bit(operation)))
         return P2L_REASON_OK;
     if (!read_party(conditions, account, &party) ||
-        (asset != NULL && find_instrument(conditions, asset, &reader, &instrument_class) < 0))
+        (asset != nullptr && find_instrument(conditions, asset, &reader, &instrument_class) < 0))
         return P2L_UNDECIDED;
     for (size_t i = 0; i < conditions->permission_count; i++) {
         const struct permission *permission = &conditions->permissions[i];
@@ -549,18 +549,18 @@ static int check_permissions(struct p2l_conditions *conditions, uint64_t operati
         if (!(permission->operations & operation_bit(operation)) || permission->class_size > instrument_class.size ||
             (permission->class_size > 0 &&
              memcmp(permission->instrument_class, instrument_class.data, permission->class_size) != 0) ||
-            (permission->keeper != NULL && (asset == NULL || memcmp(permission->keeper, asset + 12, 4) != 0)))
+            (permission->keeper != nullptr && (asset == nullptr || memcmp(permission->keeper, asset + 12, 4) != 0)))
             continue;
-        does = concerns(conditions, permission, account, party, is_money && permission->keeper == NULL ? 0 : amount, roles);
+        does = concerns(conditions, permission, account, party, is_money && permission->keeper == nullptr ? 0 : amount, roles);
         if (does < 0)
             return P2L_UNDECIDED;
         if (does && permission->denies)
             return refuse_by_permission(rule, permission);
-        if (closing == NULL && !permission->denies)
+        if (closing == nullptr && !permission->denies)
             closing = permission;
         is_allowed |= does; /* a permission that denies and concerns has answered above */
     }
-    return is_allowed || closing == NULL ? P2L_REASON_OK : refuse_by_permission(rule, closing);
+    return is_allowed || closing == nullptr ? P2L_REASON_OK : refuse_by_permission(rule, closing);
 }
 
 int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
@@ -572,7 +572,7 @@ int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, 
 int p2l_customer_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *customer,
                               const uint8_t *asset, uint64_t amount, int is_money)
 {
-    return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, NULL) == P2L_REASON_OK;
+    return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, nullptr) == P2L_REASON_OK;
 }
 
 int p2l_side_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
@@ -582,8 +582,8 @@ int p2l_side_check(struct p2l_conditions *conditions, uint64_t operation, const 
     int reason;
     if (conditions->permissions_read > 0 && !(conditions->operations & operation_bit(operation)))
         return P2L_REASON_OK;
-    reason = check_permissions(conditions, operation, account, asset, amount, is_money, 0, NULL);
-    if (reason != P2L_REASON_OK || (customer = p2l_customer_of(conditions->state, account)) == NULL)
+    reason = check_permissions(conditions, operation, account, asset, amount, is_money, 0, nullptr);
+    if (reason != P2L_REASON_OK || (customer = p2l_customer_of(conditions->state, account)) == nullptr)
         return reason;
-    return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, NULL);
+    return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, nullptr);
 }

@@ -12,13 +12,13 @@
 
 /* Of a state that does not change while they are asked. */
 struct p2l_conditions;
-/* NULL without memory, or where the state lacks tables of the market. */
+/* nullptr without memory, or where the state lacks tables of the market. */
 struct p2l_conditions *p2l_conditions_open(const struct p2l_state *state, uint64_t time_ms);
 void p2l_conditions_close(struct p2l_conditions *conditions);
 
 /* Who counts as the holder of what is in an account. */
 int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **holder);
-/* The customer of a sub-account, or NULL for any other account. */
+/* The customer of a sub-account, or nullptr for any other account. */
 const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *account);
 /* The customer of a sub-account, or else the holder. */
 int p2l_beneficial_owner_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **owner);
@@ -47,7 +47,7 @@ int p2l_eligibility_check(struct p2l_conditions *conditions, const struct p2l_ho
                           struct p2l_rule *rule);
 
 /* Whether the permissions of the ledger let an account do an operation of the bulk path with so much of an asset; of an operation
- * that is about none, `asset` is NULL. The rulebook is not read: it leaves all of these but `allocate` to those who sign. */
+ * that is about none, `asset` is nullptr. The rulebook is not read: it leaves all of these but `allocate` to those who sign. */
 int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
                          uint64_t amount, struct p2l_rule *rule);
 
@@ -60,7 +60,7 @@ int p2l_side_check(struct p2l_conditions *conditions, uint64_t operation, const 
 static inline int p2l_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account,
                                    const uint8_t *asset, uint64_t amount)
 {
-    return p2l_permission_check(conditions, operation, account, asset, amount, NULL) == P2L_REASON_OK;
+    return p2l_permission_check(conditions, operation, account, asset, amount, nullptr) == P2L_REASON_OK;
 }
 
 #endif

@@ -89,11 +89,11 @@ static int limits_over(const struct p2l_state *state, const struct p2l_leg *leg,
         !(p2l_holder_of(state, leg->deliverer, &deliverers[1]) && p2l_holder_of(state, leg->receiver, &receivers_firm)))
         return 0;
     for (int i = 0; i < (memcmp(deliverers[0], deliverers[1], 32) == 0 ? 1 : 2); i++) {
-        p2l_credit_key(keys[count++], LIMIT_CREDIT, deliverers[i], leg->asset, NULL);
+        p2l_credit_key(keys[count++], LIMIT_CREDIT, deliverers[i], leg->asset, nullptr);
         p2l_credit_key(keys[count++], LIMIT_VENUE, deliverers[i], leg->asset, venue);
         p2l_credit_key(keys[count++], LIMIT_COUNTERPARTY, deliverers[i], leg->asset, leg->receiver);
         if (i == 0)
-            p2l_credit_key(keys[count++], LIMIT_TRUST, leg->receiver, leg->asset, NULL);
+            p2l_credit_key(keys[count++], LIMIT_TRUST, leg->receiver, leg->asset, nullptr);
         if (memcmp(receivers_firm, leg->receiver, 32) != 0)
             p2l_credit_key(keys[count++], LIMIT_COUNTERPARTY, deliverers[i], leg->asset, receivers_firm);
     }
@@ -136,7 +136,7 @@ static int add_freed(struct p2l_journal *journal, struct p2l_credit *credit, uin
     if (credit->used < amount)
         return 0;
     credit->used -= amount;
-    credit->freed = credit->freed > UINT64_MAX - amount ? UINT64_MAX : credit->freed + amount;
+    credit->freed = p2l_saturating_add(credit->freed, amount);
     return p2l_credit_write(journal, credit);
 }
 

@@ -189,7 +189,7 @@ static int depart(struct p2l_dealings *dealings, const struct p2l_crossing *oper
     struct p2l_books_row *holding = p2l_books_read(dealings->books, row);
     const uint64_t amount = operation->amount;
     int reason;
-    if (holding == NULL)
+    if (holding == nullptr)
         return P2L_UNDECIDED;
     if (holding->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_FREE;
@@ -202,7 +202,7 @@ static int depart(struct p2l_dealings *dealings, const struct p2l_crossing *oper
     p2l_books_note(dealings->books, holding);
     holding->amounts[0] -= amount;
     here->departed += amount;
-    return count_holders(dealings, here->name, operation->account, NULL, amount);
+    return count_holders(dealings, here->name, operation->account, nullptr, amount);
 }
 
 /* A trust limit does not apply: the account has the units already. */
@@ -212,14 +212,14 @@ static int arrive(struct p2l_dealings *dealings, const struct p2l_crossing *oper
     const uint64_t amount = operation->amount, room = UINT64_MAX - amount;
     /* A register holds less than 2^64 units, so the result is exact even if a partial sum wraps. */
     const uint64_t circulating = there->issued + there->arrived - there->redeemed - there->departed;
-    if (holding == NULL)
+    if (holding == nullptr)
         return P2L_UNDECIDED;
     if (circulating > room || there->arrived > room || holding->amounts[0] + holding->amounts[1] > room)
         return P2L_REASON_OVERFLOW;
     p2l_books_note(dealings->books, holding);
     holding->amounts[0] += amount;
     there->arrived += amount;
-    return count_holders(dealings, there->name, NULL, operation->account, amount);
+    return count_holders(dealings, there->name, nullptr, operation->account, amount);
 }
 
 int p2l_crossing_apply(struct p2l_dealings *dealings, const struct p2l_crossing *operation, uint32_t source, uint32_t target)

@@ -98,7 +98,7 @@ struct execution {
     const struct p2l_columns *columns;
     const struct p2l_place *place;
     uint64_t collected, secret[P2L_SECRET_WORDS];
-    struct p2l_conditions *conditions; /* NULL where only plain transactions are judged */
+    struct p2l_conditions *conditions; /* nullptr where only plain transactions are judged */
     struct p2l_books books;
     struct p2l_memory memory;
     struct p2l_offers offers;
@@ -107,7 +107,7 @@ struct execution {
     struct p2l_assets assets;
     struct p2l_exchange exchange;
     struct p2l_trading *trading;
-    struct p2l_calls *calls; /* or NULL */
+    struct p2l_calls *calls; /* or nullptr */
     int has_ruled_asset;     /* the transaction at hand has moved one with permissions or corporate actions */
     struct p2l_paid_key paid_key; /* of that transaction */
 };
@@ -223,14 +223,14 @@ static int is_dealing(const struct operation *operation)
            operation->number == EXECUTE_APPROVED || is_trading(operation);
 }
 
-/* The identifier of the instruction that an operation makes or names, or NULL. */
+/* The identifier of the instruction that an operation makes or names, or nullptr. */
 static const uint8_t *instruction_of(const struct operation *operation, const union terms *terms)
 {
     if (operation->number == INSTRUCT)
         return terms->instruct.id;
     if (operation->number == AFFIRM)
         return terms->affirm.instruction;
-    return operation->number == SETTLE ? terms->settle.instruction : NULL;
+    return operation->number == SETTLE ? terms->settle.instruction : nullptr;
 }
 
 /* The place of an account among those of the window, of which the last few are the transaction's own. */
@@ -251,19 +251,19 @@ static int window_reserve(struct execution *execution, size_t operations)
     if (operations <= window->operation_capacity)
         return 1;
     memory = p2l_reallocate(window->operations, operations * sizeof *window->operations);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     window->operations = memory;
     memory = p2l_reallocate(window->terms, operations * sizeof *window->terms);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     window->terms = memory;
     memory = p2l_reallocate(window->accounts, (2 * operations + STEPS_MAX) * sizeof *window->accounts);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     window->accounts = memory;
     memory = p2l_reallocate(window->rows, (2 * operations + STEPS_MAX) * sizeof *window->rows);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     window->rows = memory;
     if (!p2l_books_reserve_notes(&execution->books, P2L_CROSSING_NOTES * operations)) /* a transfer takes fewer */
@@ -293,22 +293,22 @@ static uint32_t target_row(struct p2l_books *books, const struct operation *oper
 {
     uint8_t id[32];
     if (operation->number == CROSS)
-        return p2l_books_row(books, HOLDINGS, terms->crossing.target, operation->account, NULL);
+        return p2l_books_row(books, HOLDINGS, terms->crossing.target, operation->account, nullptr);
     if (operation->number == TRANSFER)
-        return p2l_books_row(books, HOLDINGS, operation->asset, operation->other, NULL);
+        return p2l_books_row(books, HOLDINGS, operation->asset, operation->other, nullptr);
     if (operation->number != PLACE_OFFER)
         return p2l_books_row(books, LOCKS, operation->asset, operation->account, operation->other);
     p2l_offer_id(&terms->offer, id);
-    return p2l_books_row(books, OFFERS, NULL, id, NULL);
+    return p2l_books_row(books, OFFERS, nullptr, id, nullptr);
 }
 
 /* Whether a transaction is one for this path, as far as its operations tell. */
 static int is_for_bulk(const struct execution *execution, const struct p2l_row *row)
 {
-    const int is_known = row->bulk || (row->call && execution->calls != NULL);
+    const int is_known = row->bulk || (row->call && execution->calls != nullptr);
     if (row->approved && execution->place->rules_version < GATE_APPROVED_STEPS_IN_BULK)
         return 0;
-    return (row->plain || (is_known && execution->conditions != NULL)) &&
+    return (row->plain || (is_known && execution->conditions != nullptr)) &&
            row->rules_version <= execution->place->rules_version;
 }
 
@@ -351,7 +351,7 @@ static int window_open(struct execution *execution, size_t start)
         step->remembered = 0;
         step->payer_at = window_account(window, first, columns->data + row->fee_payer_at);
         if (execution->place->fee != 0)
-            step->payer_row = p2l_books_row(books, NATIVE, NULL, columns->data + row->fee_payer_at, NULL);
+            step->payer_row = p2l_books_row(books, NATIVE, nullptr, columns->data + row->fee_payer_at, nullptr);
         p2l_store64(step->replay_key, row->valid_until);
         memcpy(step->replay_key + 8, columns->ids + 32 * (start + i), 32);
         replays[i].key = step->replay_key;
@@ -371,12 +371,12 @@ static int window_open(struct execution *execution, size_t start)
             if (is_trading(operation) && order_count < OPERATIONS_MAX)
                 orders[order_count++] = &terms->order;
             if (instruction_count < OPERATIONS_MAX)
-                instruction_count += (instructions[instruction_count] = instruction_of(operation, terms)) != NULL;
+                instruction_count += (instructions[instruction_count] = instruction_of(operation, terms)) != nullptr;
             if (operation->number == INSTRUCT && entry_count < OPERATIONS_MAX)
                 entries[entry_count++] = &terms->instruct;
             if (is_dealing(operation) || row->call)
                 continue;
-            operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
+            operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, nullptr);
             operation->target = target_row(books, operation, terms);
         }
     }
@@ -389,7 +389,7 @@ static int window_open(struct execution *execution, size_t start)
         rows_search(execution, NATIVE, known);
     p2l_state_search(execution->state, REPLAY, replays, window->count);
     for (size_t i = 0; i < window->count; i++)
-        window->steps[i].remembered = replays[i].value.data != NULL;
+        window->steps[i].remembered = replays[i].value.data != nullptr;
     if (order_count > 0)
         p2l_orders_prefetch(&execution->exchange, orders, order_count);
     if (instruction_count > 0) {
@@ -412,7 +412,7 @@ static int is_remembered(const struct execution *execution, const struct step *s
 static int check_row(struct p2l_span value, uint64_t allowed, struct p2l_reader *reader)
 {
     uint64_t flags;
-    if (value.data == NULL)
+    if (value.data == nullptr)
         return P2L_REASON_UNKNOWN_ACCOUNT;
     *reader = p2l_reader_over(value);
     if (!p2l_read_versioned(reader, 3) || !p2l_read_uint(reader, &flags) || (flags & ~allowed) != 0)
@@ -423,7 +423,7 @@ static int check_row(struct p2l_span value, uint64_t allowed, struct p2l_reader 
 /* The flags under which an account's units move here, once each of them has been checked. */
 static uint64_t judged_flags(const struct execution *execution)
 {
-    return execution->conditions != NULL ? ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET : 0;
+    return execution->conditions != nullptr ? ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET : 0;
 }
 
 static int check_account(struct execution *execution, const struct p2l_search *account)
@@ -441,7 +441,7 @@ static uint64_t flags_of(const struct p2l_search *account)
 {
     struct p2l_reader reader;
     uint64_t flags;
-    if (account->value.data == NULL)
+    if (account->value.data == nullptr)
         return 0;
     reader = p2l_reader_over(account->value);
     return p2l_read_versioned(&reader, 3) && p2l_read_uint(&reader, &flags) ? flags : UINT64_MAX;
@@ -456,7 +456,7 @@ static uint64_t operation_flags(const struct execution *execution, const struct 
 /* Whether operations go on with an asset: none, unknown_asset, or UNDECIDED. */
 static int check_asset(const struct execution *execution, const struct p2l_asset *asset)
 {
-    const uint64_t judged = execution->conditions != NULL ? P2L_ASSET_JUDGED : 0;
+    const uint64_t judged = execution->conditions != nullptr ? P2L_ASSET_JUDGED : 0;
     if (!asset->is_there)
         return P2L_REASON_UNKNOWN_ASSET;
     return asset->is_readable && (asset->flags & ~judged) == 0 ? P2L_REASON_OK : UNDECIDED;
@@ -487,9 +487,9 @@ static int check_authority(const struct p2l_search *account, uint64_t allowed, c
     size_t signer = 0;
     const uint8_t *key;
     int reason, enough;
-    if (approver != NULL && memcmp(account->key, approver, 32) == 0)
+    if (approver != nullptr && memcmp(account->key, approver, 32) == 0)
         return check_row(account->value, allowed, &reader);
-    if (account->value.data != NULL && one_key_policy(account->value, &key, &enough)) {
+    if (account->value.data != nullptr && one_key_policy(account->value, &key, &enough)) {
         for (; signer < signer_count; signer++)
             if (memcmp(signers + 32 * signer, key, 32) == 0)
                 return P2L_REASON_OK;
@@ -516,9 +516,9 @@ static int check_broker(struct execution *execution, const struct p2l_row *row, 
     const uint8_t *signers = execution->columns->public_keys + 32 * (size_t)row->first_signature;
     int is_frozen = 0, reason;
     struct p2l_search broker = {.key = p2l_sub_account_broker(execution->state, account, &is_frozen)};
-    if (broker.key == NULL)
+    if (broker.key == nullptr)
         return P2L_REASON_UNAUTHORISED;
-    if (execution->conditions == NULL || !p2l_state_get(execution->state, ACCOUNTS, broker.key, &broker.value))
+    if (execution->conditions == nullptr || !p2l_state_get(execution->state, ACCOUNTS, broker.key, &broker.value))
         return UNDECIDED;
     if ((reason = check_authority(&broker, UINT64_MAX, signers, row->signature_count, approver)) != P2L_REASON_OK)
         return reason;
@@ -526,10 +526,10 @@ static int check_broker(struct execution *execution, const struct p2l_row *row, 
         return !row->plain ? UNDECIDED : is_frozen ? P2L_REASON_ORDER_STOPS : P2L_REASON_EXPELLED;
     if (row->call)
         return UNDECIDED;
-    if (payer_row != NULL && execution->place->fee != 0) {
+    if (payer_row != nullptr && execution->place->fee != 0) {
         if (!p2l_books_reserve(&execution->books, 1))
             return UNDECIDED;
-        *payer_row = p2l_books_find(&execution->books, execution->state, NATIVE, NULL, broker.key);
+        *payer_row = p2l_books_find(&execution->books, execution->state, NATIVE, nullptr, broker.key);
     }
     return P2L_REASON_OK;
 }
@@ -570,7 +570,7 @@ static int place_offer(struct execution *execution, const struct operation *oper
     struct p2l_span row;
     size_t number;
 
-    if (operation->amount == 0 || placed->value.data != NULL || placed->amounts[0] != 0 ||
+    if (operation->amount == 0 || placed->value.data != nullptr || placed->amounts[0] != 0 ||
         execution->place->time_ms > offer->expires_ms || memcmp(offer->gives, offer->takes, 16) == 0 ||
         !p2l_asset_find(&execution->assets, execution->state, offer->takes)->is_there ||
         p2l_asset_find(&execution->assets, execution->state, offer->takes)->flags & P2L_ASSET_WATCHED ||
@@ -579,7 +579,7 @@ static int place_offer(struct execution *execution, const struct operation *oper
     if (execution->place->rules_version >= GATE_OFFERS_KEEP_THEIR_TERMS &&
         p2l_offer_ended_recently(execution->state, placed->key, execution->place->time_ms))
         return UNDECIDED;
-    if (offer->taker != NULL &&
+    if (offer->taker != nullptr &&
         (!p2l_state_get(execution->state, ACCOUNTS, offer->taker, &row) ||
          !p2l_holder_of(execution->state, offer->by, &maker) ||
          !p2l_holder_of(execution->state, offer->taker, &taker) || memcmp(maker, taker, 32) == 0))
@@ -589,11 +589,11 @@ static int place_offer(struct execution *execution, const struct operation *oper
         !p2l_may_trade(&execution->dealings, PLACE_OFFER, offer->by, offer->takes, offer->takes_amount * offer->lots))
         return UNDECIDED;
     source = p2l_books_read(books, operation->source);
-    if (source == NULL)
+    if (source == nullptr)
         return UNDECIDED;
     if (source->amounts[0] < operation->amount)
         return p2l_rule_begin(&execution->dealings.rule, P2L_REASON_INSUFFICIENT_FREE, "");
-    if (p2l_shares_check(execution->state, offer->gives, offer->by, source->amounts[0] - operation->amount, NULL) != P2L_REASON_OK)
+    if (p2l_shares_check(execution->state, offer->gives, offer->by, source->amounts[0] - operation->amount, nullptr) != P2L_REASON_OK)
         return UNDECIDED;
     number = p2l_offers_add(&execution->offers, offer, operation->target);
     if (number == 0)
@@ -611,14 +611,14 @@ static int release(struct execution *execution, const struct operation *operatio
     struct p2l_books *books = &execution->books;
     const uint64_t amount = operation->amount;
     struct p2l_books_row *source, *lock = p2l_books_read(books, operation->target);
-    if (lock == NULL)
+    if (lock == nullptr)
         return UNDECIDED;
     if (lock->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_LOCKED;
     if (is_concerned || check_account(execution, &execution->window.accounts[operation->account_at]) == UNDECIDED)
         return UNDECIDED; /* guards are asked about it, though nobody needs its signature */
     source = p2l_books_read(books, operation->source);
-    if (source == NULL || source->amounts[1] < amount)
+    if (source == nullptr || source->amounts[1] < amount)
         return UNDECIDED;
     p2l_books_note(books, lock);
     p2l_books_note(books, source);
@@ -635,18 +635,18 @@ static int cross(struct execution *execution, const struct operation *operation,
     return p2l_crossing_apply(&execution->dealings, crossing, operation->source, operation->target);
 }
 
-/* The instruction that the first of these operations enters or affirms, if a later one settles it; else NULL. */
+/* The instruction that the first of these operations enters or affirms, if a later one settles it; else nullptr. */
 static const uint8_t *settled_later(const struct window *window, const struct operation *operations, uint32_t count)
 {
     const union terms *terms = &window->terms[operations - window->operations];
     const uint8_t *id;
     if (operations->number != INSTRUCT && operations->number != AFFIRM)
-        return NULL;
+        return nullptr;
     id = operations->number == INSTRUCT ? terms->instruct.id : terms->affirm.instruction;
     for (uint32_t i = 1; i < count; i++)
         if (operations[i].number == SETTLE && memcmp(terms[i].settle.instruction, id, 32) == 0)
             return id;
-    return NULL;
+    return nullptr;
 }
 
 /* Rule 6 for one operation. */
@@ -656,7 +656,7 @@ static int apply(struct execution *execution, const struct operation *operation)
     const uint64_t amount = operation->amount;
     struct p2l_books_row *source, *target;
     const union terms *terms = &execution->window.terms[operation - execution->window.operations];
-    const uint64_t flags = execution->conditions != NULL && !is_dealing(operation) ? operation_flags(execution, operation) : 0;
+    const uint64_t flags = execution->conditions != nullptr && !is_dealing(operation) ? operation_flags(execution, operation) : 0;
     struct p2l_dealings *dealings = &execution->dealings;
     const int is_concerned = p2l_is_concerned(execution->state, flags, operation->asset, operation->account, operation->other);
     struct p2l_asset *asset;
@@ -706,12 +706,12 @@ static int apply(struct execution *execution, const struct operation *operation)
         return release(execution, operation, is_concerned);
 
     source = p2l_books_read(books, operation->source);
-    if (source == NULL)
+    if (source == nullptr)
         return UNDECIDED;
     if (source->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_FREE;
     target = p2l_books_read(books, operation->target);
-    if (target == NULL)
+    if (target == nullptr)
         return UNDECIDED;
     if (operation->number == TRANSFER && target->amounts[0] + target->amounts[1] > UINT64_MAX - amount)
         return P2L_REASON_OVERFLOW;
@@ -737,7 +737,7 @@ static int as_delivery(const struct execution *execution, const struct operation
 {
     const struct p2l_allocation *allocation = &execution->window.terms[operation - execution->window.operations].allocation;
     if (operation->number == TRANSFER)
-        *delivery = (struct p2l_delivery){operation->asset, {operation->account, operation->other}, {NULL, NULL}};
+        *delivery = (struct p2l_delivery){operation->asset, {operation->account, operation->other}, {nullptr, nullptr}};
     else if (operation->number == ALLOCATE && execution->dealings.rules_version >= GATE_CLAIMS_FOLLOW_OWNERS)
         *delivery = (struct p2l_delivery){allocation->asset, {allocation->account, allocation->account},
                                           {allocation->source, allocation->target}};
@@ -807,13 +807,13 @@ static enum guarding guarding_of(struct execution *execution, const struct step 
 static int bears_surcharge(const struct p2l_row *row, enum guarding guarding, int reason, const struct operation *refused)
 {
     return guarding != UNGUARDED &&
-           !(row->groups == P2L_SIMPLE_DEALINGS && is_free_refusal(reason, refused != NULL && is_trading(refused)));
+           !(row->groups == P2L_SIMPLE_DEALINGS && is_free_refusal(reason, refused != nullptr && is_trading(refused)));
 }
 
 /* Refuses a transaction before rule 6, unless Python has to count the refusal. */
 static int refuse(uint8_t code[4], int reason, unsigned operation, const struct p2l_row *row, enum guarding guarding)
 {
-    if (reason == UNDECIDED || bears_surcharge(row, guarding, reason, NULL))
+    if (reason == UNDECIDED || bears_surcharge(row, guarding, reason, nullptr))
         return UNDECIDED;
     decide(code, reason, operation);
     return P2L_OK;
@@ -825,7 +825,7 @@ static int name_rule(struct p2l_trading *trading, size_t transaction, const stru
     if (trading->count == trading->capacity) {
         size_t capacity = trading->capacity > 0 ? 2 * trading->capacity : 16;
         void *memory = p2l_reallocate(trading->rules, capacity * sizeof *trading->rules);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         trading->rules = memory;
         trading->capacity = capacity;
@@ -889,12 +889,12 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     const struct operation *operations = window->operations + step->operations_at;
     const struct p2l_call *call = &window->terms[step->operations_at].call; /* if row->call */
     struct p2l_exchange *exchange = &execution->exchange;
-    struct p2l_books_row *payer = NULL;
+    struct p2l_books_row *payer = nullptr;
     struct p2l_rule *rule = &execution->dealings.rule;
     const uint64_t allowed = row->call ? 0 : judged_flags(execution); /* operations rely on rule 4 for other flags */
-    const uint8_t *approver = row->approved ? operations[0].account : NULL;
+    const uint8_t *approver = row->approved ? operations[0].account : nullptr;
     /* An approval covers neither a fee nor an idempotency key. */
-    const uint8_t *payer_approver = execution->place->fee == 0 && row->once_at == 0 ? approver : NULL;
+    const uint8_t *payer_approver = execution->place->fee == 0 && row->once_at == 0 ? approver : nullptr;
     uint64_t due = 0;
     size_t moved;
     int reason;
@@ -946,13 +946,13 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         const int is_allocation = operations[i].number == ALLOCATE;
         const int is_entry = operations[i].number == APPEND_ENTRY; /* No broker signs one for a sub-account. */
         uint32_t debited = operations[i].number == RELEASE || is_allocation ? operations[i].other_at : operations[i].account_at;
-        if (is_allocation && window->terms[step->operations_at + i].allocation.house == NULL)
+        if (is_allocation && window->terms[step->operations_at + i].allocation.house == nullptr)
             return UNDECIDED;
         if (debited == checked && !is_entry)
             continue;
         reason = check_authority(&window->accounts[debited], allowed, signers, row->signature_count, approver);
         if (reason == P2L_REASON_UNAUTHORISED)
-            reason = is_entry ? UNDECIDED : check_broker(execution, row, window->accounts[debited].key, NULL, approver);
+            reason = is_entry ? UNDECIDED : check_broker(execution, row, window->accounts[debited].key, nullptr, approver);
         if (reason != P2L_REASON_OK)
             return refuse(code, reason, i, row, guarding);
         checked = debited;
@@ -962,7 +962,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     if (execution->place->fee != 0) {
         due = execution->place->fee * row->operation_count; /* at most max_fee */
         payer = p2l_books_read(&execution->books, step->payer_row);
-        if (payer == NULL || execution->collected > UINT64_MAX - due)
+        if (payer == nullptr || execution->collected > UINT64_MAX - due)
             return UNDECIDED;
         if (payer->amounts[0] < due)
             return refuse(code, P2L_REASON_CANNOT_PAY_FEE, WHOLE_TRANSACTION, row, guarding);
@@ -1015,7 +1015,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         decide(code, reason, i);
         return P2L_OK;
     }
-    if (payer != NULL) {
+    if (payer != nullptr) {
         payer = &execution->books.rows[step->payer_row]; /* rows may have moved */
         payer->amounts[0] -= due;
         payer->changed = 1;
@@ -1123,14 +1123,14 @@ int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size
 /* A crossing departs, and then arrives. The walk returns to the operation in between. */
 static void tell_crossing(struct p2l_movements *walk, const struct p2l_crossing *crossing, struct p2l_movement *movement)
 {
-    movement->controller = NULL;
+    movement->controller = nullptr;
     if (walk->has_departed) {
-        movement->target = NULL;
+        movement->target = nullptr;
         return;
     }
     memcpy(walk->made, crossing->target, sizeof crossing->target);
     movement->asset = walk->made;
-    movement->source = NULL;
+    movement->source = nullptr;
 }
 
 int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement)
@@ -1159,8 +1159,8 @@ int p2l_movements_next(struct p2l_movements *walk, struct p2l_movement *movement
             movement->asset = operation.asset;
             movement->source = operation.account;
             movement->target = operation.number == TRANSFER ? operation.other : operation.account;
-            movement->controller = operation.number == TRANSFER ? NULL : operation.other;
-            movement->payment_reference = operation.number == TRANSFER ? terms.payment_reference : (struct p2l_span){NULL, 0};
+            movement->controller = operation.number == TRANSFER ? nullptr : operation.other;
+            movement->payment_reference = operation.number == TRANSFER ? terms.payment_reference : (struct p2l_span){nullptr, 0};
             if (operation.number == PLACE_OFFER) {
                 p2l_offer_id(&terms.offer, walk->made);
                 movement->controller = walk->made;

@@ -99,7 +99,7 @@ int p2l_firms_set_clients(struct p2l_instruction *row, const struct p2l_leg *leg
 static int read_signer(const struct p2l_state *state, const uint8_t *account, const uint8_t **signer)
 {
     *signer = account;
-    return p2l_customer_of(state, account) == NULL || p2l_holder_of(state, account, signer);
+    return p2l_customer_of(state, account) == nullptr || p2l_holder_of(state, account, signer);
 }
 
 int p2l_firms_affirm_own(struct p2l_journal *journal, struct p2l_instruction *row)
@@ -285,7 +285,7 @@ int p2l_firms_exchange_accounts(struct p2l_journal *journal, struct p2l_instruct
                 return 0;
             if (!leg->is_charge && end == 0 && is_member(state, head->calendar, named) &&
                 !is_member(state, head->calendar, leg->deliverer) &&
-                !(compares_clients && p2l_customer_of(state, leg->deliverer) != NULL))
+                !(compares_clients && p2l_customer_of(state, leg->deliverer) != nullptr))
                 return 0;
             has_same_legs[to] = 0;
             set_account(&chosen[to], numbers[to][i], end, account_at(leg, end));

@@ -74,7 +74,7 @@ static int is_busy(const struct p2l_dealings *dealings)
     if (p2l_has_prefix(dealings->journal.state, SHARED, backlog, sizeof backlog))
         return 1;
     p2l_store64(now, dealings->time_ms);
-    p2l_cursor_open(&cursor, dealings->journal.state, DUE, NULL, 0, NULL);
+    p2l_cursor_open(&cursor, dealings->journal.state, DUE, nullptr, 0, nullptr);
     for (int i = 0; i <= FLOOD_TASKS; i++)
         if (!p2l_cursor_next(&cursor, &key, &row) || memcmp(key.data, now, sizeof now) > 0)
             return 0;
@@ -219,7 +219,7 @@ static int count_for_firm(struct p2l_dealings *dealings, const uint8_t id[32], c
         return 0;
     memcpy(key + 1, firm, 32);
     memcpy(key + 33, id, 32);
-    p2l_cursor_open(&cursor, dealings->journal.state, FAILS, key, 33, NULL);
+    p2l_cursor_open(&cursor, dealings->journal.state, FAILS, key, 33, nullptr);
     for (*spread_ms = 0; *spread_ms < FLOOD_SPREAD_MS && p2l_cursor_next(&cursor, &found, &value);)
         *spread_ms += FLOOD_STEP_MS;
     begin_row(&out, 0);
@@ -279,14 +279,14 @@ static int list_deferred(struct p2l_dealings *dealings, const struct p2l_calenda
         const int count = p2l_legs_of(dealings->journal.state, row->id, legs, P2L_LEGS_MAX);
         if (!p2l_funding_find(legs, count, &funding) || !find_short_leg(dealings, row, &funding, count, &obstacle.unfunded))
             return 0;
-        if (obstacle.unfunded == NULL &&
+        if (obstacle.unfunded == nullptr &&
             (p2l_is_contended(dealings, funding.legs, funding.count, 0) ||
              !p2l_obstacle_find(dealings, calendar, row, legs, count, &funding, &obstacle) ||
              !wait_for_rule(dealings, row, funding.legs, funding.count, &entries)))
             return 0;
     }
-    return (obstacle.unfunded == NULL || list_under_holding(dealings, row, obstacle, &entries)) &&
-           count_for_firm(dealings, row->id, obstacle.unfunded != NULL ? obstacle.unfunded->deliverer : row->by, &entries,
+    return (obstacle.unfunded == nullptr || list_under_holding(dealings, row, obstacle, &entries)) &&
+           count_for_firm(dealings, row->id, obstacle.unfunded != nullptr ? obstacle.unfunded->deliverer : row->by, &entries,
                           spread_ms) &&
            put_queued_trade(dealings, row->id, &entries);
 }
@@ -303,7 +303,7 @@ int p2l_spread_flood(struct p2l_dealings *dealings, const uint8_t id[32], uint64
         row.irrevocable.height != 0 || row.matched != MATCHED || row.calendar.size > CALENDAR_NAME_MAX)
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
-    if (calendar == NULL || calendar->netting != NETTING_GROSS ||
+    if (calendar == nullptr || calendar->netting != NETTING_GROSS ||
         (int64_t)dealings->time_ms + 2 * FLOOD_SPREAD_MS >
             p2l_calendar_cut_off_ms(calendar, p2l_calendar_day_of(calendar, row.due_ms)))
         return 0;

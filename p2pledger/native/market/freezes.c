@@ -18,7 +18,7 @@ static void count_rows(const struct p2l_state *state, const uint8_t *subject, co
     for (int pass = 0; pass < 2; pass++) {
         struct p2l_cursor cursor;
         struct p2l_span key, row;
-        p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, NULL);
+        p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, nullptr);
         while (over->count < 2 && p2l_cursor_next(&cursor, &key, &row))
             *over = (struct over){over->count + 1, key, row};
         memcpy(prefix + 32, asset, 16);
@@ -72,16 +72,16 @@ const uint8_t *p2l_freeze_find(const struct p2l_dealings *dealings, const uint8_
     uint64_t held;
     if (p2l_state_width(state, ORDERS_OVER) != OVER_KEY || p2l_state_width(state, ORDERS) != 32 ||
         !p2l_beneficial_owner_of(state, account, &party))
-        return NULL;
+        return nullptr;
     count_rows(state, EVERYBODY, asset, &over);
     count_rows(state, account, asset, &over);
     if (memcmp(party, account, 32) != 0)
         count_rows(state, party, asset, &over);
     if (over.count != 1)
-        return NULL;
+        return nullptr;
     held = held_by(&over, account);
     if ((held <= free_units && amount <= free_units - held) || !is_standing_freeze(dealings, over.key.data + AT_ORDER))
-        return NULL;
+        return nullptr;
     return over.key.data + AT_ORDER;
 }
 
@@ -89,7 +89,7 @@ int p2l_freeze_refusal(struct p2l_dealings *dealings, const uint8_t *asset, cons
                        uint64_t amount)
 {
     const uint8_t *order = p2l_freeze_find(dealings, asset, account, free_units, amount);
-    if (order == NULL || p2l_customer_of(dealings->journal.state, account) != NULL /* its refusals name no order */)
+    if (order == nullptr || p2l_customer_of(dealings->journal.state, account) != nullptr /* its refusals name no order */)
         return P2L_UNDECIDED;
     p2l_rule_begin(&dealings->rule, P2L_REASON_ORDER_STOPS, "order ");
     for (int i = 0; i < 8; i++) {

@@ -8,7 +8,7 @@
 
 #include "market/trades.h"
 
-/* The identifier of a freeze that keeps `amount` of the `free_units` of a holding from leaving; NULL if none is certain to. */
+/* The identifier of a freeze that keeps `amount` of the `free_units` of a holding from leaving; nullptr if none is certain to. */
 const uint8_t *p2l_freeze_find(const struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account,
                                uint64_t free_units, uint64_t amount);
 /* Returns order_stops, and names that freeze; else P2L_UNDECIDED. */

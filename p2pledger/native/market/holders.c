@@ -29,20 +29,20 @@ static int refuse_by_limit(struct p2l_rule *rule, const struct p2l_holder_rules 
 }
 
 /* Whether a holder may come to hold more, as `judge`. Sums: amount, promised; that of the receiver has room for the amount.
- * `deliverer` is NULL for units that enter the register, which has room for them. `count`: how many hold, and how many more will.
+ * `deliverer` is nullptr for units that enter the register, which has room for them. `count`: how many hold, and how many more will.
  */
 static int check_receiver(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, const uint8_t *holder,
                        const uint64_t *deliverer, const uint64_t receiver[2], const uint64_t count[2], uint64_t amount,
                        struct p2l_rule *rule)
 {
-    const uint64_t whole = rules->issue_size != 0 ? rules->issue_size : rules->circulating + (deliverer == NULL ? amount : 0);
+    const uint64_t whole = rules->issue_size != 0 ? rules->issue_size : rules->circulating + (deliverer == nullptr ? amount : 0);
     int reason;
     if (memcmp(holder, rules->issuer, 32) == 0)
         return P2L_REASON_OK;
     if ((reason = p2l_eligibility_check(conditions, rules, holder, rule)) != P2L_REASON_OK)
         return reason;
     if (rules->most_holders != 0 && receiver[0] == 0 && receiver[1] == 0) {
-        uint64_t leaves = deliverer != NULL && deliverer[0] == amount && deliverer[1] == 0;
+        uint64_t leaves = deliverer != nullptr && deliverer[0] == amount && deliverer[1] == 0;
         if (count[0] + count[1] + 1 - leaves > rules->most_holders)
             return refuse_by_limit(rule, rules, rules->most_holders, " holders");
     }
@@ -55,39 +55,39 @@ int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_
                      const struct p2l_state *state, const uint8_t *deliverer, const uint8_t *receiver, uint64_t amount,
                      struct p2l_rule *rule)
 {
-    struct p2l_books_row *from = NULL, *to = NULL, *counts;
+    struct p2l_books_row *from = nullptr, *to = nullptr, *counts;
     int reason;
 
-    if (deliverer != NULL && receiver != NULL && memcmp(deliverer, receiver, 32) == 0)
+    if (deliverer != nullptr && receiver != nullptr && memcmp(deliverer, receiver, 32) == 0)
         return P2L_REASON_OK;
     if (!p2l_books_reserve(books, 3) ||
-        (counts = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, NOBODY))) == NULL)
+        (counts = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, NOBODY))) == nullptr)
         return P2L_UNDECIDED;
-    if (deliverer != NULL) {
+    if (deliverer != nullptr) {
         from = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, deliverer));
         /* No state that grew by the rules has a deliverer who is not counted. */
-        if (from == NULL || from->amounts[0] < amount || counts->amounts[0] == 0)
+        if (from == nullptr || from->amounts[0] < amount || counts->amounts[0] == 0)
             return P2L_UNDECIDED;
     }
-    if (receiver != NULL) {
+    if (receiver != nullptr) {
         to = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, rules->asset, receiver));
-        if (to == NULL || to->amounts[0] + to->amounts[1] > UINT64_MAX - amount ||
+        if (to == nullptr || to->amounts[0] + to->amounts[1] > UINT64_MAX - amount ||
             (is_coming(to->amounts) && counts->amounts[1] == 0))
             return P2L_UNDECIDED;
-        reason = check_receiver(conditions, rules, receiver, from != NULL ? from->amounts : NULL, to->amounts, counts->amounts,
+        reason = check_receiver(conditions, rules, receiver, from != nullptr ? from->amounts : nullptr, to->amounts, counts->amounts,
                                 amount, rule);
         if (reason != P2L_REASON_OK)
             return reason;
     }
 
     p2l_books_note(books, counts);
-    if (to != NULL) {
+    if (to != nullptr) {
         p2l_books_note(books, to);
         counts->amounts[0] += to->amounts[0] == 0;
         counts->amounts[1] -= (uint64_t)is_coming(to->amounts);
         to->amounts[0] += amount;
     }
-    if (from != NULL) {
+    if (from != nullptr) {
         p2l_books_note(books, from);
         from->amounts[0] -= amount;
         counts->amounts[0] -= from->amounts[0] == 0;
@@ -104,7 +104,7 @@ static int read_sums(struct p2l_books *books, const struct p2l_state *state, con
         return 0;
     *sum = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, asset, holder));
     *counts = p2l_books_read(books, p2l_books_find(books, state, HOLDER_SUMS, asset, NOBODY));
-    return *sum != NULL && *counts != NULL && !(is_coming((*sum)->amounts) && (*counts)->amounts[1] == 0);
+    return *sum != nullptr && *counts != nullptr && !(is_coming((*sum)->amounts) && (*counts)->amounts[1] == 0);
 }
 
 static void set_promised(struct p2l_books *books, struct p2l_books_row *sum, struct p2l_books_row *counts,
@@ -127,7 +127,7 @@ int p2l_holders_promise(struct p2l_conditions *conditions, const struct p2l_hold
     if (!p2l_beneficial_owner_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
         amount > room || sum->amounts[1] > room - amount)
         return 0;
-    if (check_receiver(conditions, rules, holder, STAYS, sum->amounts, counts->amounts, amount, NULL) != P2L_REASON_OK)
+    if (check_receiver(conditions, rules, holder, STAYS, sum->amounts, counts->amounts, amount, nullptr) != P2L_REASON_OK)
         return 0;
     set_promised(books, sum, counts, sum->amounts[1] + amount);
     return 1;

@@ -9,7 +9,7 @@
 /* Most notes that one movement makes in the books. */
 enum { P2L_HOLDERS_NOTES = 3 };
 
-/* Counts units that go from one holder to another, if the rules of their asset let the receiver hold them. One of the two is NULL
+/* Counts units that go from one holder to another, if the rules of their asset let the receiver hold them. One of the two is nullptr
  * where units enter or leave the register. Returns P2L_REASON_OK; or, with nothing changed, the reason of a refusal or
  * P2L_UNDECIDED, as where memory runs out. Rows of the books may move. */
 int p2l_holders_move(struct p2l_conditions *conditions, const struct p2l_holder_rules *rules, struct p2l_books *books,

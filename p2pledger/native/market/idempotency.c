@@ -21,7 +21,7 @@ struct search {
     struct period period;
     int has_expiry;
     uint64_t live_from_ms; /* uses that began to age earlier have expired */
-    const uint8_t *first;  /* the identifier of the best match so far, in `id`; or NULL */
+    const uint8_t *first;  /* the identifier of the best match so far, in `id`; or nullptr */
     uint8_t id[32];
     uint64_t first_height;
     int is_unreadable;
@@ -83,7 +83,7 @@ static void row_key(const struct p2l_state *state, const uint8_t *data, const st
     key[0] = USED_KEY;
     p2l_store32(key + 1, (uint32_t)period);
     memcpy(key + 5, once, DIGEST);
-    memcpy(key + 5 + DIGEST, broker != NULL ? broker : payer, 32);
+    memcpy(key + 5 + DIGEST, broker != nullptr ? broker : payer, 32);
     memcpy(key + PREFIX, once + DIGEST, is_dated(once) ? ROW_KEY - PREFIX : DIGEST);
 }
 
@@ -114,8 +114,8 @@ static int compare_use(struct search *search, const struct use *use, const uint8
         second_ms = search->period.jump_ms;
     if (use->time_ms < search->live_from_ms && second_ms < search->live_from_ms)
         return 0;
-    const int is_better = search->first == NULL || (search->has_expiry && use->height > search->first_height);
-    if (is_better && (content == NULL || memcmp(use->content, content, DIGEST) == 0)) {
+    const int is_better = search->first == nullptr || (search->has_expiry && use->height > search->first_height);
+    if (is_better && (content == nullptr || memcmp(use->content, content, DIGEST) == 0)) {
         search->first = memcpy(search->id, use->id, 32);
         search->first_height = use->height;
     }
@@ -136,7 +136,7 @@ static struct page compare_page(struct search *search, const uint8_t *prefix, si
     struct page page = {0};
     struct p2l_cursor cursor;
     struct p2l_span found, value;
-    p2l_cursor_open(&cursor, search->state, SHARED, prefix, size, NULL);
+    p2l_cursor_open(&cursor, search->state, SHARED, prefix, size, nullptr);
     while (page.count < limit && p2l_cursor_next(&cursor, &found, &value)) {
         struct use use;
         if (!read_use(value, &use)) {
@@ -167,7 +167,7 @@ static void compare_indexed(struct search *search, const uint8_t prefix[PREFIX],
     struct p2l_cursor cursor;
     struct p2l_span found, value;
     index_prefix(prefix, content, key);
-    p2l_cursor_open(&cursor, search->state, SHARED, key, sizeof key, NULL);
+    p2l_cursor_open(&cursor, search->state, SHARED, key, sizeof key, nullptr);
     if (!p2l_cursor_next(&cursor, &found, &value))
         return;
     struct p2l_reader reader = p2l_reader_over(value);
@@ -184,7 +184,7 @@ static int has_uses(const struct p2l_state *state, const uint8_t prefix[PREFIX])
 {
     struct p2l_cursor cursor;
     struct p2l_span found, value;
-    p2l_cursor_open(&cursor, state, SHARED, prefix, PREFIX, NULL);
+    p2l_cursor_open(&cursor, state, SHARED, prefix, PREFIX, nullptr);
     return p2l_cursor_next(&cursor, &found, &value);
 }
 
@@ -245,7 +245,7 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
         if (!has_uses(state, key))
             continue;
         search.live_from_ms = live_from_ms(state, once, place);
-        const struct page same_request = compare_page(&search, key, PREFIX + DIGEST, NULL);
+        const struct page same_request = compare_page(&search, key, PREFIX + DIGEST, nullptr);
         const struct page page = compare_page(&search, key, PREFIX, once + 2 * DIGEST);
         if (page.last.is_set) {
             compare_indexed(&search, key, once + 2 * DIGEST);
@@ -258,7 +258,7 @@ int p2l_once_check(const struct p2l_state *state, const struct p2l_columns *colu
     }
     if (search.is_unreadable)
         return P2L_UNDECIDED;
-    if (search.first != NULL)
+    if (search.first != nullptr)
         return refuse_repeat(search.first, rule);
     return is_reused ? p2l_rule_begin(rule, P2L_REASON_KEY_REUSED, "") : P2L_REASON_OK;
 }

@@ -54,7 +54,7 @@ static int has_present_units(const struct p2l_state *state, const uint8_t *asset
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     memcpy(prefix + 1, asset, 16);
-    p2l_cursor_open(&cursor, state, CORPORATE_ACTIONS, prefix, sizeof prefix, NULL);
+    p2l_cursor_open(&cursor, state, CORPORATE_ACTIONS, prefix, sizeof prefix, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row)) {
         struct p2l_reader reader = p2l_reader_over(row);
         uint64_t count, record_day;
@@ -86,7 +86,7 @@ static int may_be_overdue(const struct p2l_dealings *dealings, const struct p2l_
 {
     int64_t day = (int64_t)row->settle_day;
     return dealings->rules_version >= GATE_PAST_SETTLEMENT_DATES && row->origin == ORIGIN_PARTY &&
-           row->counterparty != NULL && p2l_calendar_business_day_from(calendar, day) == day &&
+           row->counterparty != nullptr && p2l_calendar_business_day_from(calendar, day) == day &&
            (int64_t)dealings->time_ms <= p2l_calendar_expiry_ms(calendar, day);
 }
 
@@ -203,7 +203,7 @@ static int knows_places(const struct p2l_dealings *dealings)
 
 static int is_side(const struct p2l_instruction *row)
 {
-    return row != NULL && row->origin == ORIGIN_PARTY && row->counterparty != NULL && row->own_reference_size > 0;
+    return row != nullptr && row->origin == ORIGIN_PARTY && row->counterparty != nullptr && row->own_reference_size > 0;
 }
 
 /* Whether a venue was ever enabled for one of these assets. Otherwise no report can concern their trades. */
@@ -215,7 +215,7 @@ static int may_have_venue(const struct p2l_state *state, const struct p2l_leg *l
     return 0;
 }
 
-/* list_by_terms in trade_keys.py, for a party's trade that has just matched. `pair` may be NULL. */
+/* list_by_terms in trade_keys.py, for a party's trade that has just matched. `pair` may be nullptr. */
 static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruction *pair)
 {
     const struct p2l_state *state = dealings->journal.state;
@@ -225,21 +225,21 @@ static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_in
     uint64_t kinds[P2L_LEGS_MAX];
     int count, has_key;
     if (!knows_places(dealings) || !((is_side(row) && !row->is_otc) || (is_side(pair) && !pair->is_otc)) ||
-        !p2l_has_prefix(state, VENUES, NULL, 0))
+        !p2l_has_prefix(state, VENUES, nullptr, 0))
         return 1;
     if ((count = read_legs(state, row->id, legs, kinds)) < 0)
         return 0;
-    if ((has_key = may_have_venue(state, legs, kinds, count) ? p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count) : 0) <= 0)
+    if ((has_key = may_have_venue(state, legs, kinds, count) ? p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count) : 0) <= 0)
         return has_key == 0;
-    return p2l_charges_label(state, legs, kinds, count, NULL) && p2l_terms_key_make(&terms, &key, state, row, legs, count) &&
+    return p2l_charges_label(state, legs, kinds, count, nullptr) && p2l_terms_key_make(&terms, &key, state, row, legs, count) &&
            p2l_terms_key_list(&terms, &key, &dealings->journal, P2L_UNREPORTED, row->id);
 }
 
-/* Lists a party's trade that has just matched for the firms without a booking on it. `pair` may be NULL. */
+/* Lists a party's trade that has just matched for the firms without a booking on it. `pair` may be nullptr. */
 static int list_trade(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruction *pair)
 {
     const struct p2l_state *state = dealings->journal.state;
-    const int has_reference = row->reference.size > 0 || (pair != NULL && pair->reference.size > 0);
+    const int has_reference = row->reference.size > 0 || (pair != nullptr && pair->reference.size > 0);
     struct p2l_trade_key key;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
@@ -265,8 +265,8 @@ static int may_have_sides(struct p2l_trade_key *key, const struct p2l_state *sta
 /* Whether a side has a trade with its common reference to compare. */
 static int may_have_trade(struct p2l_trade_key *key, const struct p2l_state *state)
 {
-    return p2l_trade_key_may_be_earlier(key, state) || p2l_trade_key_lists_any(key, state, key->sender_bit, NULL) ||
-           p2l_trade_key_lists_any(key, state, P2L_BOTH_FIRMS, NULL);
+    return p2l_trade_key_may_be_earlier(key, state) || p2l_trade_key_lists_any(key, state, key->sender_bit, nullptr) ||
+           p2l_trade_key_lists_any(key, state, P2L_BOTH_FIRMS, nullptr);
 }
 
 /* Whether a side has the terms of a venue's trade or an allocation that its firm has not booked, or that is unknown. */
@@ -289,7 +289,7 @@ static int may_be_in_doubt(const struct p2l_dealings *dealings, const struct p2l
     int has_key;
     if (!knows_places(dealings) || !is_side(row) || (row->is_otc && row->reference.size > 0))
         return 0;
-    has_key = p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count);
+    has_key = p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count);
     return has_key < 0 || (has_key && may_have_equal_trade(state, &key, row, legs, count));
 }
 
@@ -301,10 +301,10 @@ static int list_venue_trade(struct p2l_dealings *dealings, const struct p2l_inst
     const struct p2l_state *state = journal->state;
     struct p2l_trade_key key;
     struct p2l_terms_key terms;
-    const int has_key = (knows_places(dealings) ? p2l_trade_subject_make : p2l_trade_key_make)(&key, state, row, NULL, legs, kinds, count);
+    const int has_key = (knows_places(dealings) ? p2l_trade_subject_make : p2l_trade_key_make)(&key, state, row, nullptr, legs, kinds, count);
     if (has_key <= 0)
         return has_key == 0;
-    if (key.has_reference && (may_have_sides(&key, state, NULL) || !p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id)))
+    if (key.has_reference && (may_have_sides(&key, state, nullptr) || !p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id)))
         return 0;
     if (!knows_places(dealings))
         return 1;
@@ -331,7 +331,7 @@ static int sells(const struct p2l_state *state, const struct p2l_instruction *ro
             continue;
         if (row->firms_size > 0)
             return p2l_firms_are_same(state, by, legs[i].receiver);
-        if ((found = p2l_same_party(state, by, legs[i].receiver)) != 0 || p2l_customer_of(state, legs[i].receiver) == NULL)
+        if ((found = p2l_same_party(state, by, legs[i].receiver)) != 0 || p2l_customer_of(state, legs[i].receiver) == nullptr)
             return found;
         if (!p2l_holder_of(state, legs[i].receiver, &broker) || (found = p2l_same_party(state, by, legs[i].deliverer)) < 0)
             return -1;
@@ -382,7 +382,7 @@ static int advance_attempt(struct p2l_dealings *dealings, struct p2l_instruction
     uint64_t due_ms;
     if (dealings->rules_version < GATE_REAL_TIME_SETTLEMENT || row->affirmed != row->participants)
         return 1;
-    if ((calendar = p2l_calendar_find(&dealings->calendars, dealings->journal.state, row->calendar)) == NULL)
+    if ((calendar = p2l_calendar_find(&dealings->calendars, dealings->journal.state, row->calendar)) == nullptr)
         return 0;
     if (p2l_is_overdue(dealings, calendar, row))
         return 0;
@@ -517,7 +517,7 @@ static int may_have_sent(const struct p2l_dealings *dealings, const struct p2l_i
     p2l_side_subject(sender, row->trade_day, own_reference, prefix + 1);
     if (dealings->rules_version >= GATE_TRADE_RECORDS && p2l_derived_side_has_subject(state, sender, own_reference, prefix + 1))
         return 1;
-    p2l_cursor_open(&cursor, state, SHARED, prefix, 33, NULL);
+    p2l_cursor_open(&cursor, state, SHARED, prefix, 33, nullptr);
     return p2l_cursor_next(&cursor, &found, &value) || p2l_references_may_list(state, prefix + 1);
 }
 
@@ -565,7 +565,7 @@ static int note_new_side(struct p2l_dealings *dealings, const struct p2l_instruc
     uint8_t key[81] = {0};
     if (p2l_state_width(state, SHARED) != sizeof key || may_have_sent(dealings, row, row->by, key))
         return 0;
-    if (matches_by_firm(dealings) && row->counterparty != NULL && firm_may_have_sent(dealings, row, operation) &&
+    if (matches_by_firm(dealings) && row->counterparty != nullptr && firm_may_have_sent(dealings, row, operation) &&
         !is_within_firm(state, row))
         return 0;
     memcpy(key + 33, row->id, 32);
@@ -599,14 +599,14 @@ static int may_instruct(struct p2l_dealings *dealings, const struct p2l_instruct
 {
     const struct p2l_state *state = dealings->journal.state;
     int is_same;
-    if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, NULL, 0, &dealings->rule) != P2L_REASON_OK)
+    if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, nullptr, 0, &dealings->rule) != P2L_REASON_OK)
         return 0;
     if (!claim_identifier(dealings, row, operation) ||
         (row->own_reference_size > 0 && !note_new_side(dealings, row, operation)))
         return 0;
     if (row->origin == ORIGIN_VENUE)
-        return row->counterparty == NULL && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
-    if (row->counterparty == NULL) /* Python finds a side's implied counterparty. */
+        return row->counterparty == nullptr && p2l_has_role(dealings->conditions, row->by, ROLE_VENUE) == 1;
+    if (row->counterparty == nullptr) /* Python finds a side's implied counterparty. */
         return row->own_reference_size == 0 || !matches_by_firm(dealings);
     if (!may_trade(state, row->counterparty))
         return !exists(state, ACCOUNTS, row->counterparty) && p2l_decline(&dealings->rule, P2L_REASON_UNKNOWN_ACCOUNT, "");
@@ -633,8 +633,8 @@ static int may_instruct_charges(const struct p2l_dealings *dealings, const struc
             continue;
         for (int k = 0; k < count; k++)
             if (memcmp(legs[k].asset, legs[i].asset, 16) == 0)
-                total = total > UINT64_MAX - legs[k].amount ? UINT64_MAX : total + legs[k].amount;
-        if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, legs[i].asset, total, NULL) != P2L_REASON_OK)
+                total = p2l_saturating_add(total, legs[k].amount);
+        if (p2l_permission_check(dealings->conditions, INSTRUCT, row->by, legs[i].asset, total, nullptr) != P2L_REASON_OK)
             return 0;
     }
     return 1;
@@ -677,7 +677,7 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
     if (matches_by_firm(dealings) && !(p2l_firms_affirm_own(journal, row) && p2l_firms_set(state, row, legs, count)))
         return 0;
     if (knows_places(dealings)) {
-        has_key = is_side(row) ? p2l_trade_subject_make(&key, state, row, NULL, legs, kinds, count) : 0;
+        has_key = is_side(row) ? p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count) : 0;
         if (has_key < 0 || !p2l_firms_set_clients(row, legs, count) || !may_instruct_charges(dealings, row, legs, count) ||
             (has_key ? !is_new(state, &key, row, legs, count) : row->venue_size > 0 || row->is_otc))
             return 0;
@@ -685,7 +685,7 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
             return wait_for_report(dealings, &key, row, legs, count);
         has_key = has_key && key.has_reference;
     } else if (matches_by_firm(dealings)) {
-        has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, NULL, legs, kinds, count) : 0;
+        has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, nullptr, legs, kinds, count) : 0;
         if (has_key < 0 || (has_key && may_have_trade(&key, state)))
             return 0;
     }
@@ -724,13 +724,13 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
     if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal, &row, knows_places(dealings))))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
-    if (calendar == NULL || !set_day(dealings, calendar, &row))
+    if (calendar == nullptr || !set_day(dealings, calendar, &row))
         return 0;
     p2l_digest_begin(&row, row.legs_digest);
     row.processing = ACCEPTED;
     row.entry = (struct p2l_moment){dealings->height, dealings->time_ms};
     if (!add_participant(journal, &row, row.by, 1) ||
-        (row.counterparty != NULL && !add_participant(journal, &row, row.counterparty, 0)) ||
+        (row.counterparty != nullptr && !add_participant(journal, &row, row.counterparty, 0)) ||
         !take_legs(dealings, &row, operation, legs, kinds) || p2l_names_defaulter(dealings, &row))
         return 0;
     if (row.origin == ORIGIN_VENUE && matches_by_firm(dealings) && !list_venue_trade(dealings, &row, legs, kinds, count))
@@ -741,11 +741,11 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
         return 0; /* Python schedules its timeout. */
     if (row.origin == ORIGIN_VENUE)
         return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row);
-    if (row.counterparty != NULL)
+    if (row.counterparty != nullptr)
         return place(dealings, calendar, &row, legs, kinds, count);
     if (row.affirmed < row.participants)
         return keep_waiting(dealings, &row, "NMAT");
-    return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row) && list_trade(dealings, &row, NULL);
+    return set_matched(dealings, calendar, &row) && p2l_instruction_write(journal, &row) && list_trade(dealings, &row, nullptr);
 }
 
 int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operation)
@@ -786,10 +786,10 @@ static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *
             return 0;
         row->firms_size = firms_size;
     }
-    has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, NULL, legs, kinds, count) : 0;
+    has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, nullptr, legs, kinds, count) : 0;
     if (has_key <= 0)
         return has_key == 0;
-    return !may_have_sides(&key, state, row->id) && !p2l_trade_key_lists_any(&key, state, P2L_ON_VENUE_TRADE, NULL);
+    return !may_have_sides(&key, state, row->id) && !p2l_trade_key_lists_any(&key, state, P2L_ON_VENUE_TRADE, nullptr);
 }
 
 /* require_no_doubt in searches.py. */
@@ -859,7 +859,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
     int matches, count;
 
     if (dealings->time_ms > P2L_TIME_MAX ||
-        !p2l_is_permitted(dealings->conditions, AFFIRM, operation->account, NULL, 0) ||
+        !p2l_is_permitted(dealings->conditions, AFFIRM, operation->account, nullptr, 0) ||
         !p2l_instruction_read(journal->state, operation->instruction, &follower) ||
         !p2l_instruction_read(journal->state, follower.is_principal ? follower.id : follower.pair, &row) ||
         (row.has_pair && !p2l_instruction_read(journal->state, row.pair, &follower)) ||
@@ -886,7 +886,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
         return p2l_instruction_write_both(journal, &row, &follower);
     if (row.matched == MATCHED)
         return p2l_instruction_write(journal, &row);
-    if (row.counterparty == NULL) {
+    if (row.counterparty == nullptr) {
         matches = row.affirmed == row.participants;
         if (!matches)
             p2l_instruction_reason(&row, "NMAT");
@@ -897,7 +897,7 @@ int p2l_affirm(struct p2l_dealings *dealings, const struct p2l_affirm *operation
     }
     if (matches) {
         calendar = p2l_calendar_find(&dealings->calendars, journal->state, row.calendar);
-        if (calendar == NULL || !set_matched(dealings, calendar, &row) || !list_trade(dealings, &row, NULL))
+        if (calendar == nullptr || !set_matched(dealings, calendar, &row) || !list_trade(dealings, &row, nullptr))
             return 0;
     }
     return p2l_instruction_write(journal, &row);

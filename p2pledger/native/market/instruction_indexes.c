@@ -50,7 +50,7 @@ static inline int reserve(struct update *update, struct buffer *buffer, size_t s
     if (buffer->size + size > buffer->capacity) {
         size_t capacity = 2 * (buffer->size + size) + 1024;
         void *memory = p2l_reallocate(buffer->bytes, capacity);
-        if (memory == NULL) {
+        if (memory == nullptr) {
             update->is_out_of_memory = 1;
             return 0;
         }
@@ -100,7 +100,7 @@ struct fields {
     struct p2l_span added_charges; /* as they are written; empty before the sixth schema */
     uint64_t trade_day, first_trade_day, participants, outcome, settled_height;
     int is_open_principal;
-    const struct p2l_member *member; /* NULL if the row is loose */
+    const struct p2l_member *member; /* nullptr if the row is loose */
     uint8_t generation;              /* of its record */
 };
 
@@ -121,7 +121,7 @@ static int read_fields(struct p2l_span value, struct fields *row)
     uint64_t count, processing, settlement, height;
     uint8_t is_principal;
     memset(row, 0, sizeof *row);
-    if (value.data == NULL || p2l_pointer_number(value) != 0)
+    if (value.data == nullptr || p2l_pointer_number(value) != 0)
         return 1;
     if (!p2l_read_array(&reader, &count) || !skip(&reader, 1) || !p2l_read_bytes(&reader, 32, &row->by) ||
         !skip(&reader, 1) || !p2l_read_binary(&reader, 0, 32, &row->counterparty.data))
@@ -170,7 +170,7 @@ int p2l_derived_side_has_subject(const struct p2l_state *state, const uint8_t se
     p2l_side_derive_id(sender, own_reference, id);
     if (!p2l_trade_row_get(state, INSTRUCTIONS, id, buffer, &value))
         return 0;
-    if (!read_fields(value, &row) || row.by == NULL)
+    if (!read_fields(value, &row) || row.by == nullptr)
         return 1;
     if (row.side.size == 0)
         return 0;
@@ -274,11 +274,11 @@ static int note_open_loose(struct update *update, const struct p2l_state *state,
     const int is_listed = is_listed_by_asset(update, INSTRUCTIONS, id);
     struct p2l_cursor cursor;
     struct p2l_span key, value;
-    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
+    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, nullptr);
     while (p2l_cursor_next(&cursor, &key, &value))
         if (!note(update, INDEX_OPEN_INSTRUCTIONS, key.data + 32, id, adds))
             return 0;
-    p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
+    p2l_cursor_open(&cursor, state, LEGS, id, 32, nullptr);
     while (p2l_cursor_next(&cursor, &key, &value))
         if (!note_open_leg(update, state, id, value, is_listed, adds))
             return 0;
@@ -303,7 +303,7 @@ static int note_open(struct update *update, const struct p2l_state *state, const
     struct buffer *by_asset = &update->changes[INDEX_INSTRUCTIONS_BY_ASSET];
     const size_t accounts_start = by_account->size, assets_start = by_asset->size;
     if (!note_added_charges(update, row->added_charges, id, adds) ||
-        !(row->member != NULL ? note_open_member(update, state, row->member, adds) : note_open_loose(update, state, id, adds)))
+        !(row->member != nullptr ? note_open_member(update, state, row->member, adds) : note_open_loose(update, state, id, adds)))
         return 0;
     return drop_repeated(update, by_account, accounts_start) && drop_repeated(update, by_asset, assets_start);
 }
@@ -316,7 +316,7 @@ static int note_offer(struct update *update, const struct p2l_state *state, cons
     const size_t start = update->changes[INDEX_OFFERS_BY_ASSET].size;
     const uint8_t *gives, *takes;
     uint64_t count;
-    if (value.data == NULL)
+    if (value.data == nullptr)
         return 1;
     if (!p2l_read_array(&reader, &count) || !skip(&reader, 2) || !p2l_read_bytes(&reader, 16, &gives) ||
         !skip(&reader, 1) || !p2l_read_bytes(&reader, 16, &takes) ||
@@ -333,7 +333,7 @@ static int note_side(struct update *update, const uint8_t *id, const struct fiel
     if (row->side.size == 0 ||
         (is_same(row->side, other->side) && row->trade_day == other->trade_day && row->first_trade_day == other->first_trade_day))
         return 1;
-    if (row->member != NULL) {
+    if (row->member != nullptr) {
         p2l_side_derive_id(row->by, row->side, subject);
         if (memcmp(subject, id, 32) == 0)
             return 1;
@@ -362,7 +362,7 @@ static int stays_open(const struct fields *row, const struct fields *other)
 {
     if (!other->is_open_principal || !is_same(row->added_charges, other->added_charges))
         return 0;
-    if (row->member != NULL)
+    if (row->member != nullptr)
         return has_same_accounts(row->member, other->member);
     return row->participants == other->participants && is_same(row->counterparty, other->counterparty) &&
            memcmp(row->legs_digest, other->legs_digest, 32) == 0;
@@ -373,7 +373,7 @@ static int note_instruction(struct update *update, const struct p2l_state *state
                             const struct fields *row, const struct fields *other, int adds)
 {
     uint8_t subject[COUNTED + 1];
-    if (row->by == NULL)
+    if (row->by == nullptr)
         return 1;
     if (row->is_open_principal && !stays_open(row, other) && !note_open(update, state, id, row, adds))
         return 0;
@@ -382,7 +382,7 @@ static int note_instruction(struct update *update, const struct p2l_state *state
         if (text.size == 0 || is_same(text, i ? other->own_reference : other->reference))
             continue;
         p2l_sha256_tagged("p2pl.mt1", text.data, text.size, subject);
-        if (!(row->member != NULL ? note_in_generation(update, &update->references, row->generation, subject, id, adds)
+        if (!(row->member != nullptr ? note_in_generation(update, &update->references, row->generation, subject, id, adds)
                                   : note(update, INDEX_REFERENCES, subject, id, adds)))
             return 0;
     }
@@ -392,34 +392,34 @@ static int note_instruction(struct update *update, const struct p2l_state *state
     if (row->settled_height != 0 &&
         !note(update, INDEX_SETTLED_INSTRUCTIONS, subject + 8 - INDEX_SUBJECT_BYTES, id, adds))
         return 0;
-    if (other->by != NULL && row->outcome == other->outcome && memcmp(row->by, other->by, 32) == 0)
+    if (other->by != nullptr && row->outcome == other->outcome && memcmp(row->by, other->by, 32) == 0)
         return 1;
     memcpy(subject, row->by, 32);
     subject[32] = (uint8_t)row->outcome;
     subject[COUNTED] = (uint8_t)adds;
-    return append(update, row->member != NULL ? &update->member_counts : &update->changes[INDEX_OUTCOME_COUNTS], subject,
+    return append(update, row->member != nullptr ? &update->member_counts : &update->changes[INDEX_OUTCOME_COUNTS], subject,
                   sizeof subject);
 }
 
 static int has_participant(const struct p2l_member *member, const uint8_t *account)
 {
-    for (size_t i = 0; member != NULL && i < member->affirmation_count; i++)
+    for (size_t i = 0; member != nullptr && i < member->affirmation_count; i++)
         if (memcmp(member->affirmations[i].account, account, 32) == 0)
             return 1;
     return 0;
 }
 
-/* Notes an instruction in a record before and after the block. Either member may be NULL. */
+/* Notes an instruction in a record before and after the block. Either member may be nullptr. */
 static int note_member(struct update *update, uint8_t generation, const struct p2l_member *old, const struct p2l_member *new)
 {
     const struct p2l_member *const members[2] = {old, new};
     uint8_t buffers[2][P2L_MEMBER_ROW_MAX];
-    struct p2l_span values[2] = {{NULL, 0}, {NULL, 0}};
+    struct p2l_span values[2] = {{nullptr, 0}, {nullptr, 0}};
     struct fields rows[2];
     for (int i = 0; i < 2; i++)
-        if (members[i] != NULL)
+        if (members[i] != nullptr)
             values[i] = p2l_member_row(members[i], buffers[i]);
-    if (old != NULL && new != NULL && is_same(values[0], values[1]) && has_same_accounts(old, new))
+    if (old != nullptr && new != nullptr && is_same(values[0], values[1]) && has_same_accounts(old, new))
         return 1; /* Only another member has changed. */
     for (int i = 0; i < 2; i++) {
         if (!read_fields(values[i], &rows[i]))
@@ -429,7 +429,7 @@ static int note_member(struct update *update, uint8_t generation, const struct p
     }
     for (int adds = 0; adds < 2; adds++) {
         const struct p2l_member *member = members[adds];
-        if (member == NULL)
+        if (member == nullptr)
             continue;
         for (size_t i = 0; i < member->affirmation_count; i++)
             if (!has_participant(members[!adds], member->affirmations[i].account) &&
@@ -453,7 +453,7 @@ static int note_record(void *update, struct p2l_span key, struct p2l_span was, s
         if (!note_member(update, generation, &old.members[i], p2l_trade_record_member(&new, old.members[i].id)))
             return 0;
     for (size_t i = 0; i < new.count; i++)
-        if (p2l_trade_record_member(&old, new.members[i].id) == NULL && !note_member(update, generation, NULL, &new.members[i]))
+        if (p2l_trade_record_member(&old, new.members[i].id) == nullptr && !note_member(update, generation, nullptr, &new.members[i]))
             return 0;
     return 1;
 }
@@ -472,7 +472,7 @@ static int note_crossing(struct update *update, const uint8_t *id, struct p2l_sp
     struct p2l_reader reader = p2l_reader_over(value);
     uint8_t subject[8];
     uint64_t height;
-    if (value.data == NULL)
+    if (value.data == nullptr)
         return 1;
     if (!p2l_read_versioned(&reader, 7) || !skip(&reader, 4) || !p2l_read_uint(&reader, &height))
         return 0;
@@ -507,7 +507,7 @@ static int note_member_counts(struct update *update, const struct p2l_state *sta
         }
         p2l_state_search(state, SHARED, searches, count);
         for (size_t i = 0; i < count; i++)
-            if (searches[i].value.data == NULL && !append(update, &update->changes[INDEX_OUTCOME_COUNTS], changes + i * CHANGE, CHANGE))
+            if (searches[i].value.data == nullptr && !append(update, &update->changes[INDEX_OUTCOME_COUNTS], changes + i * CHANGE, CHANGE))
                 return 0;
     }
     return 1;
@@ -518,24 +518,24 @@ static int note_changes(struct update *update)
     const struct p2l_state *before = update->states[0], *after = update->states[1];
     struct p2l_cursor old_rows, new_rows;
     struct p2l_span key, was, is;
-    p2l_cursor_open(&old_rows, before, AFFIRMATIONS, NULL, 0, NULL);
-    p2l_cursor_open(&new_rows, after, AFFIRMATIONS, NULL, 0, NULL);
+    p2l_cursor_open(&old_rows, before, AFFIRMATIONS, nullptr, 0, nullptr);
+    p2l_cursor_open(&new_rows, after, AFFIRMATIONS, nullptr, 0, nullptr);
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
-        if ((was.data == NULL || is.data == NULL) && p2l_reserved_prefix_size(AFFIRMATIONS, key.data) == 0 &&
-            !note(update, INDEX_PARTICIPATIONS, key.data + 32, key.data, is.data != NULL))
+        if ((was.data == nullptr || is.data == nullptr) && p2l_reserved_prefix_size(AFFIRMATIONS, key.data) == 0 &&
+            !note(update, INDEX_PARTICIPATIONS, key.data + 32, key.data, is.data != nullptr))
             return 0;
-    p2l_cursor_open(&old_rows, before, BENEFICIARIES, NULL, 0, NULL);
-    p2l_cursor_open(&new_rows, after, BENEFICIARIES, NULL, 0, NULL);
+    p2l_cursor_open(&old_rows, before, BENEFICIARIES, nullptr, 0, nullptr);
+    p2l_cursor_open(&new_rows, after, BENEFICIARIES, nullptr, 0, nullptr);
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
-        if ((was.data == NULL || is.data == NULL) && !note_share(update, key.data, is.data != NULL))
+        if ((was.data == nullptr || is.data == nullptr) && !note_share(update, key.data, is.data != nullptr))
             return 0;
-    p2l_cursor_open(&old_rows, before, CROSSINGS, NULL, 0, NULL);
-    p2l_cursor_open(&new_rows, after, CROSSINGS, NULL, 0, NULL);
+    p2l_cursor_open(&old_rows, before, CROSSINGS, nullptr, 0, nullptr);
+    p2l_cursor_open(&new_rows, after, CROSSINGS, nullptr, 0, nullptr);
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
         if (!note_crossing(update, key.data, was, 0) || !note_crossing(update, key.data, is, 1))
             return 0;
-    p2l_cursor_open(&old_rows, before, OFFERS, NULL, 0, NULL);
-    p2l_cursor_open(&new_rows, after, OFFERS, NULL, 0, NULL);
+    p2l_cursor_open(&old_rows, before, OFFERS, nullptr, 0, nullptr);
+    p2l_cursor_open(&new_rows, after, OFFERS, nullptr, 0, nullptr);
     while (update->asset_cursor.size > 0 && p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
         if (is_listed_by_asset(update, OFFERS, key.data) &&
             !(note_offer(update, before, key.data, was, 0) && note_offer(update, after, key.data, is, 1)))
@@ -548,7 +548,7 @@ static int note_changes(struct update *update)
 
 /* Pages and counts ---------------------------------------------------------------------------------------------- */
 
-/* Walks over sorted changes. `entry` is NULL at their end; else `sum` is how often it is added, and is not zero. */
+/* Walks over sorted changes. `entry` is nullptr at their end; else `sum` is how often it is added, and is not zero. */
 struct walk {
     const struct buffer *changes;
     size_t width, at;
@@ -566,13 +566,13 @@ static void advance(struct walk *walk)
             walk->sum += changes->bytes[walk->at + walk->width] ? 1 : -1;
     }
     if (walk->sum == 0)
-        walk->entry = NULL;
+        walk->entry = nullptr;
 }
 
 /* Without memory it is empty. */
 static struct walk sorted_walk(struct update *update, struct buffer *changes, size_t width)
 {
-    struct walk walk = {changes, width, 0, NULL, 0};
+    struct walk walk = {changes, width, 0, nullptr, 0};
     if (sort_changes(update, changes, 0, width))
         advance(&walk);
     return walk;
@@ -617,7 +617,7 @@ static int write_counts(struct update *update, struct p2l_state *state)
 {
     struct walk walk = sorted_walk(update, &update->changes[INDEX_OUTCOME_COUNTS], COUNTED);
     size_t prefetched = 0;
-    for (; walk.entry != NULL; advance(&walk)) {
+    for (; walk.entry != nullptr; advance(&walk)) {
         uint8_t key[KEY], row[2 + 9] = {0x92, 1};
         struct p2l_span value;
         uint64_t count = 0;
@@ -657,7 +657,7 @@ static int merge(struct update *update, struct walk *walk, struct p2l_span page,
 {
     const size_t width = walk->width;
     size_t at = 0;
-    for (; walk->entry != NULL && compare_bytes(walk->entry, bound, width) <= 0; advance(walk)) {
+    for (; walk->entry != nullptr && compare_bytes(walk->entry, bound, width) <= 0; advance(walk)) {
         const size_t start = at;
         int64_t count = walk->sum;
         while (at < page.size && compare_bytes(page.data + at, walk->entry, width) < 0)
@@ -701,8 +701,8 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
     uint8_t key[KEY], last[KEY];
     size_t count = 0; /* the entries that a sparse page passes on */
     size_t prefetched = 0;
-    make_key(last, INDEX_PAGE, index, NULL, 0, 0xff);
-    while (walk.entry != NULL || count > 0) {
+    make_key(last, INDEX_PAGE, index, nullptr, 0, 0xff);
+    while (walk.entry != nullptr || count > 0) {
         struct p2l_cursor cursor;
         struct p2l_span found, value, page = {last, 0};
         if (count == 0) {
@@ -727,7 +727,7 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
             return 0;
         count = (update->entries.size - HEAD_MAX) / width;
         if (count == 0 || (count < capacity / 4 && memcmp(key, last, KEY) != 0)) {
-            if (!put_row(update, state, key, NULL, 0))
+            if (!put_row(update, state, key, nullptr, 0))
                 return 0;
         } else {
             if (!put_pieces(update, state, index, key, count, width))
@@ -754,9 +754,9 @@ static int delete_new_sides(struct update *update, struct p2l_state *state, cons
     static const uint8_t KIND[1] = {NEW_SIDE};
     struct p2l_cursor cursor;
     struct p2l_span key, value;
-    p2l_cursor_open(&cursor, after, SHARED, KIND, 1, NULL);
+    p2l_cursor_open(&cursor, after, SHARED, KIND, 1, nullptr);
     while (p2l_cursor_next(&cursor, &key, &value))
-        if (!put_row(update, state, key.data, NULL, 0))
+        if (!put_row(update, state, key.data, nullptr, 0))
             return 0;
     return 1;
 }

@@ -51,7 +51,7 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
     if (field_count > 11 && !p2l_read_text(reader, 0, P2L_OWN_REFERENCE_MAX, &bytes))
         return 0;
     operation->own_reference = (struct p2l_span){bytes, (size_t)(reader->data + reader->position - bytes)};
-    operation->venue = NULL;
+    operation->venue = nullptr;
     operation->is_otc = 0;
     if (field_count <= 12)
         return 1;
@@ -135,7 +135,7 @@ static int copy_terms(struct p2l_instruction *row, const uint8_t *written, size_
     if (!p2l_read_binary(&reader, 0, 32, &row->counterparty))
         return 0;
     if (reader.position == counterparty_at + 2)
-        row->counterparty = NULL;
+        row->counterparty = nullptr;
     if (!p2l_read_text(&reader, 0, SIZE_MAX, &row->reference.data))
         return 0;
     days_at = reader.position;
@@ -166,7 +166,7 @@ int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct
     row->is_principal = 1;
     row->own_reference_size = operation->own_reference.size;
     memcpy(row->own_reference, operation->own_reference.data, row->own_reference_size);
-    if (operation->venue != NULL)
+    if (operation->venue != nullptr)
         memcpy(row->venue, operation->venue, row->venue_size = 32);
     row->is_otc = operation->is_otc;
     return copy_terms(row, terms, 34 + operation->terms.size);
@@ -519,7 +519,7 @@ int p2l_legs_of(const struct p2l_state *state, const uint8_t instruction[32], st
     struct p2l_member buffer;
     const struct p2l_member *member = p2l_trade_rows_find(state, instruction, &buffer);
     uint8_t key[36];
-    if (member != NULL) {
+    if (member != nullptr) {
         for (int i = 0; i < (int)member->leg_count; i++)
             if (i == most || !p2l_leg_decode(member->legs[i], &legs[i]))
                 return -1;
@@ -557,7 +557,7 @@ int p2l_affirmation_read(const struct p2l_state *state, const uint8_t instructio
     uint8_t key[64];
     struct p2l_span row;
     affirmation_key(instruction, account, key);
-    if (!p2l_trade_row_get(state, AFFIRMATIONS, key, NULL, &row))
+    if (!p2l_trade_row_get(state, AFFIRMATIONS, key, nullptr, &row))
         return 0;
     return read_affirmation(row, account, said) ? 1 : -1;
 }
@@ -585,7 +585,7 @@ int p2l_affirmations_of(const struct p2l_state *state, const uint8_t instruction
     struct p2l_trade_cursor cursor;
     struct p2l_span key, row;
     int count = 0;
-    p2l_trade_cursor_open(&cursor, state, AFFIRMATIONS, instruction, 32, NULL);
+    p2l_trade_cursor_open(&cursor, state, AFFIRMATIONS, instruction, 32, nullptr);
     for (; p2l_trade_cursor_next(&cursor, &key, &row); count++)
         if (count == most || !read_affirmation(row, key.data + 32, &said[count]))
             return -1;

@@ -19,7 +19,7 @@ struct p2l_instruct {
     uint64_t leg_count, there; /* announced, and brought */
     struct p2l_span legs;      /* these, one behind the other */
     struct p2l_span own_reference;
-    const uint8_t *venue;      /* NULL if it names none */
+    const uint8_t *venue;      /* nullptr if it names none */
     int is_otc;
     uint8_t id[32];            /* of the instruction that it makes */
 };
@@ -54,7 +54,7 @@ enum {
 struct p2l_instruction {
     uint8_t id[32], terms[P2L_TERMS_MAX]; /* from who made it to the number of its legs, as they are written */
     size_t terms_size;
-    const uint8_t *by, *counterparty; /* counterparty: NULL if none is named */
+    const uint8_t *by, *counterparty; /* counterparty: nullptr if none is named */
     struct p2l_span statement;        /* from the counterparty to the tolerance, as it is written */
     struct p2l_span days;             /* trade day, settlement day and calendar, as they are written */
     struct p2l_span calendar;         /* its name */

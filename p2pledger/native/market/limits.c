@@ -13,7 +13,7 @@ int p2l_limit_fits(struct p2l_dealings *dealings, const struct p2l_credit *limit
     if (!p2l_books_reserve(books, 1))
         return -1;
     holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, limit->key + 33, limit->key + 1));
-    return holding == NULL ? -1 : holding->amounts[0] + holding->amounts[1] <= p2l_credit_available(limit) - amount;
+    return holding == nullptr ? -1 : holding->amounts[0] + holding->amounts[1] <= p2l_credit_available(limit) - amount;
 }
 
 void p2l_limit_add_name(struct p2l_rule *rule, const struct p2l_credit *limit)
@@ -31,7 +31,7 @@ int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const u
     int does_fit;
     if (!p2l_has_credit(dealings->journal.state))
         return P2L_REASON_OK;
-    if (p2l_credit_read(dealings->journal.state, LIMIT_TRUST, account, asset, NULL, &limit) < 0)
+    if (p2l_credit_read(dealings->journal.state, LIMIT_TRUST, account, asset, nullptr, &limit) < 0)
         return P2L_UNDECIDED;
     does_fit = limit.binds ? p2l_limit_fits(dealings, &limit, amount) : 1;
     if (does_fit != 0)

@@ -105,7 +105,7 @@ static uint8_t *append(uint8_t *out, struct p2l_span span)
     return out + span.size;
 }
 
-/* The digest over all mandatory fields, unless `exact` is NULL, and that over the parties alone.
+/* The digest over all mandatory fields, unless `exact` is nullptr, and that over the parties alone.
  * `reverse`: those of the counterpart. */
 static void digests_of(const struct p2l_statement *statement, int reverse, uint8_t exact[32], uint8_t parties[32])
 {
@@ -113,7 +113,7 @@ static void digests_of(const struct p2l_statement *statement, int reverse, uint8
     out = append(out, statement->sides[reverse]);
     out = append(out, statement->sides[!reverse]);
     p2l_sha256_tagged(TAG, said, (size_t)(out - said), parties);
-    if (exact == NULL)
+    if (exact == nullptr)
         return;
     said[0] = 0x98;
     out = append(out, statement->moved);
@@ -244,10 +244,10 @@ int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruct
         return 0;
     mine->says.amounts_max = rules_version >= GATE_POOLS_HAVE_NO_LEGS ? UINT64_MAX : P2L_LEGS_MAX; /* see was_for_python */
     mine->prefers_clients = has_accounts && row->firms_size > 0;
-    mine->named = !has_accounts && row->firms_size > 0 && memcmp(row->counterparty, row->firms + 32, 32) != 0 ? row->counterparty : NULL;
+    mine->named = !has_accounts && row->firms_size > 0 && memcmp(row->counterparty, row->firms + 32, 32) != 0 ? row->counterparty : nullptr;
     mine->is_ordered = rules_version >= GATE_ORDERED_MATCHING;
     mine->ends_at_large = rules_version >= GATE_SIMPLE_DEALINGS;
-    digests_of(&mine->says, 1, mine->is_ordered ? NULL : mine->exact, mine->parties);
+    digests_of(&mine->says, 1, mine->is_ordered ? nullptr : mine->exact, mine->parties);
     if (mine->is_ordered) {
         reference_digest(mine->says.reference, mine->reference);
         terms_digest(&mine->says, mine->terms);
@@ -274,7 +274,7 @@ static int amounts_agree(const struct p2l_statement *one, const struct p2l_state
         uint64_t difference = mine > theirs ? mine - theirs : theirs - mine;
         if (difference > most)
             return 0;
-        *apart = *apart > UINT64_MAX - difference ? UINT64_MAX : *apart + difference;
+        *apart = p2l_saturating_add(*apart, difference);
     }
     return 1;
 }
@@ -328,7 +328,7 @@ static int find_by_digest(const struct p2l_state *state, const struct p2l_own_st
     int best_differs = 1, is_found = 0;
     struct p2l_cursor cursor;
     struct p2l_span key, row;
-    p2l_cursor_open(&cursor, state, MATCHING, mine->exact, 32, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, mine->exact, 32, nullptr);
     for (int i = 0; i < MAX_COUNTERPARTS && p2l_cursor_next(&cursor, &key, &row); i++) {
         struct p2l_statement other;
         int differs;
@@ -392,10 +392,10 @@ static int compare_first(const struct p2l_state *state, const uint8_t *prefix, s
 {
     struct p2l_cursor cursor;
     struct p2l_span key, row;
-    p2l_cursor_open(&cursor, state, MATCHING, prefix, size, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, prefix, size, nullptr);
     while (best->differing != 1 && !best->has_ended && rows-- > 0 && p2l_cursor_next(&cursor, &key, &row)) {
         struct p2l_statement other;
-        const char *first = NULL;
+        const char *first = nullptr;
         int count;
         if (!read_other(mine, row, &other))
             return 0;
@@ -435,7 +435,7 @@ static uint64_t cash_of(const struct p2l_statement *statement)
 {
     uint64_t sum = 0;
     for (uint64_t i = 0; i < statement->amount_count; i++)
-        sum = sum > UINT64_MAX - statement->amounts[i] ? UINT64_MAX : sum + statement->amounts[i];
+        sum = p2l_saturating_add(sum, statement->amounts[i]);
     return sum;
 }
 
@@ -454,7 +454,7 @@ static void open_from(struct p2l_cursor *cursor, const struct p2l_state *state, 
     memcpy(after, band, AT_CASH);
     p2l_store64(after + AT_CASH, low - 1);
     memset(after + AT_ID, 0xff, 32);
-    p2l_cursor_open(cursor, state, MATCHING, band, AT_CASH, low > 0 ? after : NULL);
+    p2l_cursor_open(cursor, state, MATCHING, band, AT_CASH, low > 0 ? after : nullptr);
 }
 
 struct search {
@@ -529,7 +529,8 @@ static void search_class(const struct p2l_state *state, const uint8_t *band, str
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     uint64_t low, end = search->cash;
-    search->reach = count > 0 && each > UINT64_MAX / count ? UINT64_MAX : each * count;
+    if (ckd_mul(&search->reach, each, count))
+        search->reach = UINT64_MAX;
     low = search->cash > search->reach ? search->cash - search->reach : 0;
     open_from(&cursor, state, band, search->cash);
     while (p2l_cursor_next(&cursor, &key, &row) && consider(search, key, row))
@@ -551,7 +552,7 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
     begin_key(band, mine->parties, reference, mine->terms);
     memset(band + AT_CASH, 0xff, KEY_SIZE - AT_CASH);
     search->compared = 0;
-    p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, band, AT_CLASS, nullptr);
     while (!(search->is_found && search->apart == 0) && p2l_cursor_next(&cursor, &key, &row) && take_step(search)) {
         band[AT_CLASS] = key.data[AT_CLASS];
         search_class(state, band, search);
@@ -566,7 +567,7 @@ static void prefer_sender(const struct p2l_state *state, const uint8_t prefix[AT
 {
     struct p2l_cursor cursor;
     struct p2l_span key, row;
-    p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, nullptr);
     for (int i = 0; i < MAX_SIMILAR && p2l_cursor_next(&cursor, &key, &row); i++)
         if (same(row, statement) && p2l_instruction_is_sent_by(state, key.data + AT_ID, sender)) {
             memcpy(found, key.data + AT_ID, 32);
@@ -592,7 +593,7 @@ static void prefer_clients(const struct p2l_state *state, const uint8_t prefix[A
     size_t unstated = read_statement(best_row, &best) ? count_unstated(&best) : 0;
     if (unstated == 0)
         return;
-    p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, prefix, AT_ID, nullptr);
     for (int i = 0; i < MAX_SIMILAR && p2l_cursor_next(&cursor, &key, &row); i++)
         if (read_statement(row, &other) && other.accounts.size > 0 && count_unstated(&other) < unstated &&
             same(other.terms, best.terms) && same(other.charges, best.charges) && accounts_agree(mine, &other)) {
@@ -625,7 +626,7 @@ static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statem
     else
         reference_digest(search.best_reference, keys[0] + AT_REFERENCE);
     memcpy(keys[1] + AT_REFERENCE, ANY_REFERENCE, 4);
-    if (mine->named != NULL)
+    if (mine->named != nullptr)
         prefer_sender(journal->state, keys[0], search.best_row, mine->named, found);
     if (mine->prefers_clients)
         prefer_clients(journal->state, keys[0], search.best_row, &mine->says, found);
@@ -640,7 +641,7 @@ static int nearest_ordered(const struct p2l_state *state, const struct p2l_own_s
     struct p2l_span first, row;
     uint8_t key[KEY_SIZE];
     begin_key(key, mine->parties, mine->reference, mine->terms);
-    p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, nullptr);
     if (!p2l_cursor_next(&cursor, &first, &row))
         return 1;
     if (mine->says.reference.size > 0 && !(compare_first(state, key, AT_CLASS, MAX_SIMILAR, &mine->says, best) &&
@@ -665,14 +666,14 @@ static int has_candidates(const struct p2l_state *state, const struct p2l_own_st
     struct p2l_statement other;
     uint8_t key[KEY_SIZE];
     begin_key(key, mine->parties, NO_REFERENCE, mine->terms);
-    p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, NULL);
+    p2l_cursor_open(&cursor, state, MATCHING, key, AT_REFERENCE, nullptr);
     if (!p2l_cursor_next(&cursor, &found, &row))
         return 0;
     if (wants_all)
         return 1;
     for (int i = 0; i < 4; i++) {
         memcpy(key + AT_REFERENCE, references[i], 4);
-        p2l_cursor_open(&cursor, state, MATCHING, key, i < 2 ? AT_CLASS : AT_TERMS, NULL);
+        p2l_cursor_open(&cursor, state, MATCHING, key, i < 2 ? AT_CLASS : AT_TERMS, nullptr);
         for (int rows = 0; rows < MAX_SIMILAR && p2l_cursor_next(&cursor, &found, &row); rows++)
             if (!read_statement(row, &other) || is_large(&other) || memcmp(other.securities, mine->says.securities, 32) == 0)
                 return 1;
@@ -690,7 +691,7 @@ int p2l_matching_has_affirmed(const struct p2l_state *state, const struct p2l_ow
 {
     uint8_t key[81] = {AFFIRMED_SIDES}, parties[32];
     struct p2l_span found;
-    digests_of(&mine->says, 0, NULL, parties);
+    digests_of(&mine->says, 0, nullptr, parties);
     rival_group(mine, parties, key + 1);
     return p2l_state_width(state, SHARED) != sizeof key || p2l_state_get(state, SHARED, key, &found);
 }
@@ -747,7 +748,7 @@ static void digest_keys(const uint8_t exact[32], const uint8_t parties[32], cons
 static int own_keys(const struct p2l_own_statement *mine, const uint8_t id[32], uint8_t keys[2][KEY_SIZE])
 {
     uint8_t exact[32], parties[32], bits = 0;
-    digests_of(&mine->says, 0, mine->is_ordered ? NULL : exact, parties);
+    digests_of(&mine->says, 0, mine->is_ordered ? nullptr : exact, parties);
     if (!mine->is_ordered) {
         digest_keys(exact, parties, id, keys);
         return 2;

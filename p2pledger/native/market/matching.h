@@ -31,7 +31,7 @@ struct p2l_own_statement {
     struct p2l_statement says;
     uint8_t row[P2L_STATEMENT_MAX];
     size_t size;
-    const uint8_t *named;           /* the sender that is preferred among equals, or NULL */
+    const uint8_t *named;           /* the sender that is preferred among equals, or nullptr */
     int prefers_clients;            /* see _most_specific in match_index.py */
     int is_ordered;                 /* GATE_ORDERED_MATCHING */
     int ends_at_large;              /* GATE_SIMPLE_DEALINGS; see `nearest` in match_index.py */

@@ -15,7 +15,7 @@ static int tell(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
     if (moved->size + P2L_MOVED > moved->capacity) {
         size_t capacity = moved->capacity > 0 ? 2 * moved->capacity : 32 * P2L_MOVED;
         void *memory = p2l_reallocate(moved->movements, capacity);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         moved->movements = memory;
         moved->capacity = capacity;
@@ -42,20 +42,20 @@ int p2l_free_units_read(struct p2l_dealings *dealings, const uint8_t *asset, con
     if (!p2l_books_reserve(dealings->books, 1))
         return 0;
     holding = p2l_books_read(dealings->books, p2l_books_find(dealings->books, dealings->journal.state, HOLDINGS, asset, account));
-    if (holding != NULL)
+    if (holding != nullptr)
         *units = holding->amounts[0];
-    return holding != NULL;
+    return holding != nullptr;
 }
 
-/* A holding that changes: noted, with its amounts (free, locked). Other rows may move. NULL if it is not for this path. */
+/* A holding that changes: noted, with its amounts (free, locked). Other rows may move. nullptr if it is not for this path. */
 static struct p2l_books_row *open_holding(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account)
 {
     struct p2l_books *books = dealings->books;
     struct p2l_books_row *row;
     if (!p2l_books_reserve(books, 1))
-        return NULL;
+        return nullptr;
     row = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, asset, account));
-    if (row != NULL)
+    if (row != nullptr)
         p2l_books_note(books, row);
     return row;
 }
@@ -71,7 +71,7 @@ static int passes_guards(struct p2l_dealings *dealings, const uint8_t *asset, co
     dealings->has_met_new_flags |= (flags & P2L_ACCOUNT_BY_ASSET) != 0;
     /* An instruction has used its trust limits when it was matched. An offer and a fill meet them here. */
     if ((flags & ACCOUNT_TRUST_LIMITED) && (operation == TAKE_OFFER || operation == ENTER_TRADING_ORDER) &&
-        p2l_trust_check(dealings, asset, receiver, amount, NULL) != P2L_REASON_OK)
+        p2l_trust_check(dealings, asset, receiver, amount, nullptr) != P2L_REASON_OK)
         return 0;
     return !p2l_is_concerned(state, flags, asset, deliverer, receiver) &&
            !(source.bucket == BUCKET_SETTLING && (flags & ACCOUNT_ORDERED) &&
@@ -82,23 +82,23 @@ int p2l_reserve(struct p2l_dealings *dealings, const uint8_t *asset, const uint8
                 uint64_t amount, uint8_t operation)
 {
     struct p2l_books_row *holding = open_holding(dealings, asset, account);
-    if (holding == NULL || holding->amounts[0] < amount ||
+    if (holding == nullptr || holding->amounts[0] < amount ||
         p2l_shares_check(dealings->journal.state, asset, account, holding->amounts[0] - amount, &dealings->rule) != P2L_REASON_OK)
         return 0;
     holding->amounts[0] -= amount;
     holding->amounts[1] += amount;
-    return tell(dealings, asset, account, (struct p2l_spot){BUCKET_FREE, NULL}, account, target, amount, operation);
+    return tell(dealings, asset, account, (struct p2l_spot){BUCKET_FREE, nullptr}, account, target, amount, operation);
 }
 
 int p2l_give_back(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, struct p2l_spot source,
                   uint64_t amount, uint8_t operation)
 {
     struct p2l_books_row *holding = open_holding(dealings, asset, account);
-    if (holding == NULL || holding->amounts[1] < amount)
+    if (holding == nullptr || holding->amounts[1] < amount)
         return 0;
     holding->amounts[1] -= amount;
     holding->amounts[0] += amount;
-    return tell(dealings, asset, account, source, account, (struct p2l_spot){BUCKET_FREE, NULL}, amount, operation);
+    return tell(dealings, asset, account, source, account, (struct p2l_spot){BUCKET_FREE, nullptr}, amount, operation);
 }
 
 int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *deliverer, struct p2l_spot source,
@@ -109,16 +109,16 @@ int p2l_move(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t 
     const int from = source.bucket != BUCKET_FREE; /* which of the two amounts */
     struct p2l_books_row *holding;
     if (!p2l_asset_is_judged(known) || !passes_guards(dealings, asset, deliverer, source, receiver, amount, operation) ||
-        p2l_asset_count(known, dealings->conditions, dealings->books, state, deliverer, receiver, amount, NULL) != P2L_REASON_OK)
+        p2l_asset_count(known, dealings->conditions, dealings->books, state, deliverer, receiver, amount, nullptr) != P2L_REASON_OK)
         return 0;
     holding = open_holding(dealings, asset, deliverer);
-    if (holding == NULL || holding->amounts[from] < amount ||
-        (!from && p2l_shares_check(state, asset, deliverer, holding->amounts[0] - amount, NULL) != P2L_REASON_OK))
+    if (holding == nullptr || holding->amounts[from] < amount ||
+        (!from && p2l_shares_check(state, asset, deliverer, holding->amounts[0] - amount, nullptr) != P2L_REASON_OK))
         return 0;
     holding->amounts[from] -= amount;
     holding = open_holding(dealings, asset, receiver);
-    if (holding == NULL || holding->amounts[0] + holding->amounts[1] > UINT64_MAX - amount)
+    if (holding == nullptr || holding->amounts[0] + holding->amounts[1] > UINT64_MAX - amount)
         return 0;
     holding->amounts[0] += amount;
-    return tell(dealings, asset, deliverer, source, receiver, (struct p2l_spot){BUCKET_FREE, NULL}, amount, operation);
+    return tell(dealings, asset, deliverer, source, receiver, (struct p2l_spot){BUCKET_FREE, nullptr}, amount, operation);
 }

@@ -180,7 +180,7 @@ static int promise(const struct cycle *cycle, const struct p2l_leg *legs, int co
         if (!(asset->flags & ASSET_HOLDERS))
             continue;
         rules = p2l_asset_rules(asset, cycle->present);
-        if (rules == NULL || (p2l_account_flags(state, leg->receiver) & ACCOUNT_MERGING) ||
+        if (rules == nullptr || (p2l_account_flags(state, leg->receiver) & ACCOUNT_MERGING) ||
             !(on ? p2l_holders_promise(cycle->present, rules, dealings->books, state, leg->receiver, leg->amount)
                  : p2l_holders_withdraw(dealings->books, state, leg->asset, leg->receiver, leg->amount)))
             return 0;
@@ -220,7 +220,7 @@ int p2l_names_defaulter(const struct p2l_dealings *dealings, const struct p2l_in
     if (dealings->rules_version < GATE_NO_TRADES_AFTER_DEFAULT || row->calendar.size == 0 ||
         p2l_state_width(state, NETTING) != KEY)
         return 0;
-    p2l_cursor_open(&cursor, state, NETTING, DEFAULTS, sizeof DEFAULTS, NULL);
+    p2l_cursor_open(&cursor, state, NETTING, DEFAULTS, sizeof DEFAULTS, nullptr);
     if (!p2l_cursor_next(&cursor, &key, &ignored))
         return 0; /* Nobody has ever defaulted, so nothing needs hashing. */
     count = row->calendar.size <= 16 ? p2l_legs_of(state, row->id, legs, P2L_LEGS_MAX) : -1;
@@ -256,7 +256,7 @@ static int enter(struct cycle *cycle, struct p2l_instruction *row)
     const int all_count = plain_legs(cycle, row->id, all), count = p2l_principal_legs(all, all_count, legs);
     size_t size = 3;
 
-    if (count <= 0 || p2l_may_have_split_price(all, all_count, row->origin == ORIGIN_VENUE ? row->by : NULL) ||
+    if (count <= 0 || p2l_may_have_split_price(all, all_count, row->origin == ORIGIN_VENUE ? row->by : nullptr) ||
         p2l_settlement_check(cycle->dealings, cycle->calendar, row, all, all_count) != P2L_REASON_OK ||
         p2l_uses_commitments(journal->state, row, all_count) || !promise(cycle, legs, count, 1))
         return 0;
@@ -298,7 +298,7 @@ static int gather(struct cycle *cycle)
         struct p2l_cursor cursor;
         struct p2l_span key, ignored;
         int is_instruction;
-        p2l_cursor_open(&cursor, state, DUE, NULL, 0, cycle->cursor);
+        p2l_cursor_open(&cursor, state, DUE, nullptr, 0, cycle->cursor);
         if (!p2l_cursor_next(&cursor, &key, &ignored) || memcmp(key.data, until, sizeof until) > 0)
             return 0;
         memcpy(cycle->cursor, key.data, DUE_KEY);
@@ -321,7 +321,7 @@ static int gather_as_of_closing(struct cycle *cycle)
     int is_done;
     dealings->time_ms = cycle->numbers[CLOSING_MS];
     dealings->conditions = p2l_conditions_open(dealings->journal.state, dealings->time_ms);
-    is_done = dealings->conditions != NULL && gather(cycle);
+    is_done = dealings->conditions != nullptr && gather(cycle);
     p2l_conditions_close(dealings->conditions);
     dealings->conditions = cycle->present;
     dealings->time_ms = time_ms;
@@ -365,7 +365,7 @@ static int confirm(struct cycle *cycle)
         struct p2l_leg leg;
         uint64_t count;
         p2l_cursor_open(&cursor, cycle->dealings->journal.state, NETTING, prefix, 1 + CYCLE_ID,
-                        cycle->cursor_size != 0 ? cycle->cursor : NULL);
+                        cycle->cursor_size != 0 ? cycle->cursor : nullptr);
         if (!p2l_cursor_next(&cursor, &key, &entry))
             break;
         reader = p2l_reader_over(entry);
@@ -398,7 +398,7 @@ int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uin
         market = row.calendar;
     }
     cycle.calendar = p2l_calendar_find(&dealings->calendars, state, market);
-    if (cycle.calendar == NULL || cycle.calendar->netting != NETTING_BOTH || !read_cycle(&cycle) ||
+    if (cycle.calendar == nullptr || cycle.calendar->netting != NETTING_BOTH || !read_cycle(&cycle) ||
         (item[8] != DUE_CYCLE && (!waits_for(&cycle, &row) || p2l_is_due_on_closed_day(cycle.calendar, &row))))
         return 0;
     if (cycle.numbers[PHASE] == PHASE_GATHERING)

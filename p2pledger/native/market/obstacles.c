@@ -54,12 +54,12 @@ static int check_reservation(struct p2l_dealings *dealings, const struct p2l_leg
     if (flags & ASSET_INACTIVE)
         return P2L_REASON_INACTIVE;
     if ((deliverer_flags & ACCOUNT_OMNIBUS) &&
-        (reason = p2l_shares_check(state, leg->asset, leg->deliverer, free_units - amount, NULL)) != P2L_REASON_OK)
+        (reason = p2l_shares_check(state, leg->asset, leg->deliverer, free_units - amount, nullptr)) != P2L_REASON_OK)
         return reason;
     if (flags & (ASSET_QUARANTINED | ASSET_UNAPPROVED))
         return flags & ASSET_QUARANTINED ? P2L_REASON_QUARANTINED : P2L_REASON_UNAPPROVED_MONEY;
     if (((flags & ASSET_ORDERED) || (deliverer_flags & ACCOUNT_ORDERED)) &&
-        p2l_freeze_find(dealings, leg->asset, leg->deliverer, free_units, amount) != NULL)
+        p2l_freeze_find(dealings, leg->asset, leg->deliverer, free_units, amount) != nullptr)
         return P2L_REASON_ORDER_STOPS;
     if ((flags & ASSET_ORDERED) || p2l_is_concerned(state, deliverer_flags, leg->asset, leg->deliverer, leg->deliverer))
         return P2L_UNDECIDED;
@@ -87,7 +87,7 @@ static int check_receipt(struct p2l_dealings *dealings, const struct p2l_leg *le
         !p2l_books_reserve_notes(dealings->books, dealings->books->note_count + P2L_MOVE_NOTES))
         return P2L_UNDECIDED;
     return p2l_asset_count(p2l_asset_find(dealings->assets, state, leg->asset), dealings->conditions, dealings->books, state,
-                           leg->deliverer, leg->receiver, leg->amount, NULL);
+                           leg->deliverer, leg->receiver, leg->amount, nullptr);
 }
 
 int p2l_obstacle_find(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row,

@@ -7,7 +7,7 @@
 #include "market/trades.h"
 
 struct p2l_obstacle {
-    const struct p2l_leg *unfunded; /* the leg of the funding that further units may cure, or NULL */
+    const struct p2l_leg *unfunded; /* the leg of the funding that further units may cure, or nullptr */
     int is_frozen;                  /* whether a freeze stops that leg */
 };
 

@@ -9,7 +9,7 @@ enum { OFFER_MAX = 2 + 34 + 18 + 9 + 18 + 9 + 9 + 9 + 34 + 9 + 9 };
 /* As it stands in OFFERS. Amounts are those of one lot. */
 struct standing {
     struct p2l_span row, head, tail; /* before and behind the number of lots, as they are written */
-    const uint8_t *by, *gives, *takes, *taker; /* taker: NULL for whoever comes first */
+    const uint8_t *by, *gives, *takes, *taker; /* taker: nullptr for whoever comes first */
     uint64_t gives_amount, takes_amount, lots, expires_ms, placed_ms;
 };
 
@@ -35,7 +35,7 @@ static int read_standing(const struct p2l_state *state, const uint8_t *id, struc
     if (!p2l_read_binary(&reader, 0, 32, &offer->taker))
         return 0;
     if (reader.position == at + 2)
-        offer->taker = NULL;
+        offer->taker = nullptr;
     return p2l_read_uint(&reader, &number) && p2l_read_uint(&reader, &offer->placed_ms) && reader.position == reader.end;
 }
 
@@ -100,7 +100,7 @@ static int read_stated(struct p2l_reader *reader, const uint8_t **asset, uint64_
     if (!p2l_read_binary(reader, 0, 16, asset))
         return 0;
     if (reader->data + reader->position != *asset + 16)
-        *asset = NULL;
+        *asset = nullptr;
     return p2l_read_uint(reader, amount);
 }
 
@@ -118,8 +118,8 @@ int p2l_take_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_ta
 /* Whether the taker states no terms, or exactly these. */
 static int is_as_expected(const struct p2l_take *take, const struct standing *offer, uint64_t price, uint64_t given)
 {
-    if (take->pays == NULL || take->gets == NULL)
-        return take->pays == NULL && take->gets == NULL && take->pays_amount == 0 && take->gets_amount == 0;
+    if (take->pays == nullptr || take->gets == nullptr)
+        return take->pays == nullptr && take->gets == nullptr && take->pays_amount == 0 && take->gets_amount == 0;
     return memcmp(take->pays, offer->takes, 16) == 0 && take->pays_amount == price &&
            memcmp(take->gets, offer->gives, 16) == 0 && take->gets_amount == given;
 }
@@ -134,12 +134,12 @@ static int is_plain_leg(const struct p2l_dealings *dealings, const struct p2l_ta
 int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
 {
     const struct p2l_state *state = dealings->journal.state;
-    const struct p2l_spot free_units = {BUCKET_FREE, NULL}, escrowed = {BUCKET_ESCROWED, operation->offer};
+    const struct p2l_spot free_units = {BUCKET_FREE, nullptr}, escrowed = {BUCKET_ESCROWED, operation->offer};
     struct standing offer;
     uint64_t price, given, set_aside, price_over = 0, given_over = 0;
     uint8_t key[80];
     if (!read_standing(state, operation->offer, &offer) || operation->lots > offer.lots ||
-        dealings->time_ms > offer.expires_ms || (offer.taker != NULL && memcmp(offer.taker, operation->by, 32) != 0) ||
+        dealings->time_ms > offer.expires_ms || (offer.taker != nullptr && memcmp(offer.taker, operation->by, 32) != 0) ||
         p2l_same_party(state, operation->by, offer.by) != 0 || p2l_is_old_price(dealings, offer.takes, offer.placed_ms) ||
         !read_set_aside(state, operation->offer, &offer, key, &set_aside))
         return 0;

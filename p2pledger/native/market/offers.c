@@ -18,7 +18,7 @@ int p2l_offer_read(struct p2l_reader *reader, struct p2l_offer *offer)
         !p2l_read_uint(reader, &offer->lots) || !p2l_read_uint(reader, &offer->expires_ms) ||
         !p2l_read_binary(reader, 0, 32, &taker))
         return 0;
-    offer->taker = reader->data + reader->position > taker ? taker : NULL;
+    offer->taker = reader->data + reader->position > taker ? taker : nullptr;
     offer->terms = (struct p2l_span){reader->data + start, reader->position - start};
     return 1;
 }
@@ -67,7 +67,7 @@ size_t p2l_offers_add(struct p2l_offers *offers, const struct p2l_offer *offer, 
     if (offers->count == offers->capacity) {
         size_t capacity = offers->capacity > 0 ? 2 * offers->capacity : 32;
         void *memory = p2l_reallocate(offers->placed, capacity * sizeof *offers->placed);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         offers->placed = memory;
         offers->capacity = capacity;

@@ -8,7 +8,7 @@
 
 /* The operation, as it stands in scanned bytes. Amounts are those of one lot. */
 struct p2l_offer {
-    const uint8_t *by, *salt, *gives, *takes, *taker; /* taker: NULL for whoever comes first */
+    const uint8_t *by, *salt, *gives, *takes, *taker; /* taker: nullptr for whoever comes first */
     uint64_t gives_amount, takes_amount, lots, expires_ms;
     struct p2l_span terms; /* from `gives` to `taker`: the row repeats them */
 };

@@ -15,7 +15,7 @@ static int read_beneficiary(struct p2l_reader *reader, const uint8_t **party)
     if (!p2l_read_binary(reader, 0, 32, party))
         return 0;
     if (reader->data + reader->position == *party)
-        *party = NULL;
+        *party = nullptr;
     return 1;
 }
 
@@ -32,14 +32,14 @@ int p2l_allocation_find_house(const struct p2l_state *state, struct p2l_allocati
     struct p2l_reader reader;
     const uint8_t *owner, *custodian;
     uint64_t tier, kind;
-    operation->house = NULL;
+    operation->house = nullptr;
     if (p2l_state_width(state, BENEFICIARIES) != SHARE_KEY || !p2l_state_get(state, OWNERS, operation->account, &row))
         return 0;
     reader = p2l_reader_over(row);
     if (p2l_read_versioned(&reader, 6) && p2l_read_bytes(&reader, 32, &owner) && p2l_read_bytes(&reader, 32, &custodian) &&
         p2l_read_uint(&reader, &tier) && p2l_read_uint(&reader, &kind) && kind == CUSTODY_OMNIBUS)
         operation->house = owner;
-    return operation->house != NULL;
+    return operation->house != nullptr;
 }
 
 /* Shares -------------------------------------------------------------------------------------------------------- */
@@ -109,14 +109,14 @@ static int is_granted(const struct p2l_dealings *dealings, const uint8_t *house)
 static int is_house_or_party(const struct p2l_state *state, const uint8_t *party)
 {
     struct p2l_span row;
-    return party == NULL || (memcmp(party, NOBODY, 32) != 0 && p2l_state_get(state, PARTIES, party, &row));
+    return party == nullptr || (memcmp(party, NOBODY, 32) != 0 && p2l_state_get(state, PARTIES, party, &row));
 }
 
 static int has_sub_account(const struct p2l_state *state, const uint8_t *account, const uint8_t *customer)
 {
     uint8_t key[PART_KEY] = {SUB_ACCOUNT_BY_CUSTOMER};
     struct p2l_span row;
-    if (customer == NULL || p2l_state_width(state, SHARED) != sizeof key)
+    if (customer == nullptr || p2l_state_width(state, SHARED) != sizeof key)
         return 0;
     memcpy(key + 1, customer, 32);
     memcpy(key + 33, account, 32);
@@ -128,7 +128,7 @@ static int meets_sub_account(const struct p2l_state *state, const struct p2l_all
 {
     return has_sub_account(state, operation->account, operation->source) ||
            has_sub_account(state, operation->account, operation->target) ||
-           (operation->target != NULL && p2l_state_count(state, ORDERS_OVER) > 0 &&
+           (operation->target != nullptr && p2l_state_count(state, ORDERS_OVER) > 0 &&
             p2l_search_concerns(state, ACCOUNT_ORDERED, operation->asset, operation->target));
 }
 
@@ -139,7 +139,7 @@ static int check_source(struct p2l_dealings *dealings, const struct p2l_allocati
     struct p2l_books *books = dealings->books;
     const struct p2l_books_row *holding;
     struct share share;
-    if (operation->source != NULL) {
+    if (operation->source != nullptr) {
         if (!read_share(state, operation->asset, operation->account, operation->source, &share))
             return P2L_UNDECIDED;
         return share.amount >= operation->amount
@@ -149,7 +149,7 @@ static int check_source(struct p2l_dealings *dealings, const struct p2l_allocati
     if (!p2l_books_reserve(books, 1))
         return P2L_UNDECIDED;
     holding = p2l_books_read(books, p2l_books_find(books, state, HOLDINGS, operation->asset, operation->account));
-    if (holding == NULL)
+    if (holding == nullptr)
         return P2L_UNDECIDED;
     if (holding->amounts[0] < operation->amount)
         return p2l_rule_begin(&dealings->rule, P2L_REASON_INSUFFICIENT_ALLOCATION, HOUSE_RULE);
@@ -163,7 +163,7 @@ static int is_unordered(const struct p2l_state *state, const struct p2l_allocati
     static const uint8_t SEIZING[1] = {SEIZING_SHARES};
     return !p2l_has_prefix(state, SHARED, SEIZING, sizeof SEIZING) &&
            !p2l_search_concerns(state, ACCOUNT_ORDERED, operation->asset, operation->account) &&
-           (operation->source == NULL || !p2l_search_concerns(state, ACCOUNT_ORDERED, operation->asset, operation->source));
+           (operation->source == nullptr || !p2l_search_concerns(state, ACCOUNT_ORDERED, operation->asset, operation->source));
 }
 
 /* Checks and counts the new holder of an asset with holder rules. */
@@ -173,12 +173,12 @@ static int count_holders(struct p2l_dealings *dealings, struct p2l_asset *asset,
     if (!(asset->flags & ASSET_HOLDERS))
         return P2L_REASON_OK;
     if ((p2l_account_flags(dealings->journal.state, operation->account) & ACCOUNT_MERGING) ||
-        p2l_asset_rules(asset, dealings->conditions) == NULL ||
+        p2l_asset_rules(asset, dealings->conditions) == nullptr ||
         !p2l_books_reserve_notes(books, books->note_count + P2L_HOLDERS_NOTES))
         return P2L_UNDECIDED;
     return p2l_holders_move(dealings->conditions, &asset->rules, books, dealings->journal.state,
-                            operation->source != NULL ? operation->source : operation->house,
-                            operation->target != NULL ? operation->target : operation->house, operation->amount,
+                            operation->source != nullptr ? operation->source : operation->house,
+                            operation->target != nullptr ? operation->target : operation->house, operation->amount,
                             &dealings->rule);
 }
 
@@ -192,7 +192,7 @@ int p2l_allocation_apply(struct p2l_dealings *dealings, const struct p2l_allocat
 
     if (amount == 0)
         return P2L_REASON_ZERO_AMOUNT;
-    if (source == NULL || target == NULL ? source == target : memcmp(source, target, 32) == 0)
+    if (source == nullptr || target == nullptr ? source == target : memcmp(source, target, 32) == 0)
         return P2L_REASON_SAME_ACCOUNT;
     asset = p2l_asset_find(dealings->assets, journal->state, operation->asset);
     if (!asset->is_there)
@@ -206,7 +206,7 @@ int p2l_allocation_apply(struct p2l_dealings *dealings, const struct p2l_allocat
         return P2L_REASON_UNKNOWN_PARTY;
     for (int i = 0; i < 2 && p2l_has_bars(dealings); i++) {
         const uint8_t *customer = i == 0 ? source : target;
-        if (customer != NULL && !p2l_customer_is_permitted(dealings->conditions, ALLOCATE, customer, operation->asset, amount,
+        if (customer != nullptr && !p2l_customer_is_permitted(dealings->conditions, ALLOCATE, customer, operation->asset, amount,
                                                            asset->kind != KIND_SECURITY))
             return P2L_UNDECIDED;
     }
@@ -218,9 +218,9 @@ int p2l_allocation_apply(struct p2l_dealings *dealings, const struct p2l_allocat
         return P2L_UNDECIDED;
     if ((reason = count_holders(dealings, asset, operation)) != P2L_REASON_OK)
         return reason;
-    return (source == NULL || change_share(journal, operation, source, 0, amount)) &&
-                   (target == NULL || change_share(journal, operation, target, amount, 0)) &&
-                   change_share(journal, operation, NOBODY, target != NULL ? amount : 0, source != NULL ? amount : 0)
+    return (source == nullptr || change_share(journal, operation, source, 0, amount)) &&
+                   (target == nullptr || change_share(journal, operation, target, amount, 0)) &&
+                   change_share(journal, operation, NOBODY, target != nullptr ? amount : 0, source != nullptr ? amount : 0)
                ? P2L_REASON_OK
                : P2L_UNDECIDED;
 }

@@ -10,13 +10,13 @@
 /* Allocate, as it stands in scanned bytes. */
 struct p2l_allocation {
     const uint8_t *account, *asset;
-    const uint8_t *source, *target; /* NULL for the house */
+    const uint8_t *source, *target; /* nullptr for the house */
     uint64_t amount;
     const uint8_t *house; /* set by p2l_allocation_find_house */
 };
 /* Reads the fields behind the operation's code. */
 int p2l_allocation_read(struct p2l_reader *reader, struct p2l_allocation *operation);
-/* Finds the account's owner, who signs. Unless it is an omnibus account, returns 0 and leaves `house` NULL. */
+/* Finds the account's owner, who signs. Unless it is an omnibus account, returns 0 and leaves `house` nullptr. */
 int p2l_allocation_find_house(const struct p2l_state *state, struct p2l_allocation *operation);
 
 /* Both return P2L_REASON_OK, the reason of a refusal, or P2L_UNDECIDED. */

@@ -48,7 +48,7 @@ void p2l_prefetch_begin(struct p2l_state *state, struct p2l_memo *memo)
 
 void p2l_prefetch_end(struct p2l_state *state)
 {
-    p2l_state_lend_memo(state, NULL, 0);
+    p2l_state_lend_memo(state, nullptr, 0);
 }
 
 static void load_accounts(const struct p2l_state *state, struct keys *accounts)
@@ -59,12 +59,12 @@ static void load_accounts(const struct p2l_state *state, struct keys *accounts)
     p2l_state_search(state, ACCOUNTS, accounts->searches, accounts->count);
     p2l_state_search(state, OWNERS, accounts->searches, accounts->count);
     for (size_t i = 0; i < accounts->count; i++)
-        if (accounts->searches[i].value.data != NULL)
+        if (accounts->searches[i].value.data != nullptr)
             add_key(&sub_accounts, KIND, 1, accounts->bytes[i], 32);
     p2l_state_search(state, SHARED, sub_accounts.searches, sub_accounts.count);
     for (size_t i = 0; i < sub_accounts.count; i++) {
         const uint8_t *customer = p2l_customer_of(state, sub_accounts.bytes[i] + 1);
-        if (customer != NULL)
+        if (customer != nullptr)
             add_name(&customers, customer);
     }
     p2l_state_search(state, ACCOUNTS, customers.searches, customers.count);
@@ -138,7 +138,7 @@ size_t p2l_prefetch_settlements(const struct p2l_state *state, uint64_t time_ms)
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     trades.count = members.count = accounts.count = holdings.count = 0;
-    p2l_cursor_open(&cursor, state, DUE, NULL, 0, NULL);
+    p2l_cursor_open(&cursor, state, DUE, nullptr, 0, nullptr);
     while (trades.count < TRADES && p2l_cursor_next(&cursor, &key, &row) && key.data[8] == DUE_SETTLE &&
            p2l_load64(key.data) <= time_ms)
         add_name(&trades, key.data + 9);
@@ -169,7 +169,7 @@ size_t p2l_prefetch_retirements(const struct p2l_state *state, const uint8_t *en
     for (size_t i = 0; i < trades.count; i++) { /* An entry has only the first bytes of an identifier. */
         struct p2l_cursor cursor;
         struct p2l_span key, row;
-        p2l_cursor_open(&cursor, state, INSTRUCTIONS, trades.bytes[i], part, NULL);
+        p2l_cursor_open(&cursor, state, INSTRUCTIONS, trades.bytes[i], part, nullptr);
         if (p2l_cursor_next(&cursor, &key, &row))
             memcpy(trades.bytes[i], key.data, key.size);
     }

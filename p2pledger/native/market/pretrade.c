@@ -58,7 +58,7 @@ static uint64_t sum_frozen(const struct p2l_state *state, const uint8_t *account
         memcpy(prefix, i < 2 ? account : owner, 32);
         if (i % 2)
             memcpy(prefix + 32, asset, 16);
-        p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, NULL);
+        p2l_cursor_open(&cursor, state, ORDERS_OVER, prefix, sizeof prefix, nullptr);
         while (p2l_cursor_next(&cursor, &key, &row)) {
             enum { HOLDS, BASE, TAKES, ALL_HOLD, ALL_TAKE, COUNT };
             uint64_t over[COUNT];
@@ -134,7 +134,7 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
             bound = apply_limit(state, LIMIT_CREDIT, firm, asset, venue, bound, &more);
     }
     *available = is_open ? p2l_credit_available(&position) : 0;
-    *available = *available > UINT64_MAX - more ? UINT64_MAX : *available + more;
+    *available = p2l_saturating_add(*available, more);
     bound = apply_limit(state, LIMIT_VENUE, account, asset, venue, bound, available);
     return firm == account ? bound : apply_limit(state, LIMIT_VENUE, firm, asset, venue, bound, available);
 }
@@ -165,7 +165,7 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, int by_fir
     size_t i;
     if (p2l_state_width(state, ACCOUNTS) != 32 || p2l_state_width(state, ASSETS) != 16 ||
         p2l_state_width(state, HOLDINGS) != 48 || p2l_state_width(state, BENEFICIARIES) != 80 ||
-        p2l_state_width(state, CREDIT) != P2L_CREDIT_KEY || (conditions = p2l_conditions_open(state, time_ms)) == NULL)
+        p2l_state_width(state, CREDIT) != P2L_CREDIT_KEY || (conditions = p2l_conditions_open(state, time_ms)) == nullptr)
         return 0;
     for (i = 0; i < count; i++) {
         uint64_t most, permitted, unfrozen = UINT64_MAX;

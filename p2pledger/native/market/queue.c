@@ -94,11 +94,11 @@ static int is_short_for_stopped(struct p2l_dealings *dealings, const struct p2l_
     p2l_queue_key_write(FAILS_STOPPED_TOTAL, leg->asset, leg->deliverer, key);
     if (p2l_stopped_units_read(state, key, &stopped) &&
         (stopped == 0 || (p2l_free_units_read(dealings, leg->asset, leg->deliverer, &free_units) && stopped <= free_units &&
-                          p2l_shares_check(state, leg->asset, leg->deliverer, free_units - stopped, NULL) == P2L_REASON_OK)))
+                          p2l_shares_check(state, leg->asset, leg->deliverer, free_units - stopped, nullptr) == P2L_REASON_OK)))
         return 0;
     key[0] = FAILS_STOPPED_DELIVERY;
     p2l_store64(before, recheck_before_ms(dealings));
-    p2l_cursor_open(&cursor, state, FAILS, key, HOLDING_PREFIX, NULL);
+    p2l_cursor_open(&cursor, state, FAILS, key, HOLDING_PREFIX, nullptr);
     return p2l_cursor_next(&cursor, &found, &row) && memcmp(found.data + HOLDING_PREFIX, before, 8) < 0;
 }
 
@@ -117,7 +117,7 @@ static int is_imported_history(const struct p2l_dealings *dealings, const struct
 {
     uint8_t key[KEY] = {FAILS_RULES};
     struct p2l_span rules;
-    if (row->origin != ORIGIN_PARTY || row->own_reference_size != 0 || row->has_pair || dealings->settled_later == NULL ||
+    if (row->origin != ORIGIN_PARTY || row->own_reference_size != 0 || row->has_pair || dealings->settled_later == nullptr ||
         memcmp(dealings->settled_later, row->id, 32) != 0)
         return 0;
     memcpy(key + 1, row->calendar.data, row->calendar.size);

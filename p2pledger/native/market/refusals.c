@@ -4,7 +4,7 @@
 
 void p2l_rule_add_span(struct p2l_rule *rule, struct p2l_span text)
 {
-    if (rule == NULL)
+    if (rule == nullptr)
         return;
     if (text.size > sizeof rule->text - rule->size) {
         rule->is_unwritable = 1;
@@ -21,7 +21,7 @@ void p2l_rule_add(struct p2l_rule *rule, const char *text)
 
 int p2l_rule_begin(struct p2l_rule *rule, int reason, const char *text)
 {
-    if (rule != NULL) {
+    if (rule != nullptr) {
         p2l_rule_clear(rule);
         rule->reason = reason;
     }
@@ -36,7 +36,7 @@ static void add_decimal(struct p2l_rule *rule, uint64_t number, uint64_t decimal
 {
     uint8_t text[2 * DIGITS_MAX];
     size_t at = sizeof text;
-    if (rule == NULL)
+    if (rule == nullptr)
         return;
     if (decimals >= DIGITS_MAX) {
         rule->is_unwritable = 1;
@@ -75,7 +75,7 @@ void p2l_rule_add_price(struct p2l_rule *rule, uint64_t price, uint64_t tick)
 /* Capitals and digits, padded with zeros. */
 static void add_code(struct p2l_rule *rule, const uint8_t *code, size_t size)
 {
-    if (rule == NULL)
+    if (rule == nullptr)
         return;
     while (size > 0 && code[size - 1] == 0)
         size--;

@@ -1,7 +1,7 @@
 /* The name of the rule behind a refusal (refusals.c), as `Refused.rule` in Python.
  *
  * The name is stored with the receipt, so its text is part of the protocol. A check that returns a reason takes a rule to write
- * into, or NULL if its caller leaves every refusal to Python. */
+ * into, or nullptr if its caller leaves every refusal to Python. */
 
 #ifndef P2L_REFUSALS_H
 #define P2L_REFUSALS_H

@@ -139,7 +139,7 @@ static int has_rows(const struct p2l_state *state, unsigned table, uint8_t kind,
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     memcpy(prefix + 1, name, size);
-    p2l_cursor_open(&cursor, state, table, prefix, 1 + size, NULL);
+    p2l_cursor_open(&cursor, state, table, prefix, 1 + size, nullptr);
     return p2l_cursor_next(&cursor, &key, &row);
 }
 
@@ -172,7 +172,7 @@ static int is_in_cycle(const struct p2l_state *state, const uint8_t market[16], 
     memcpy(prefix + 1, market, 16);
     p2l_store64(entry + 1 + CYCLE_ID, row->entry.height);
     memcpy(entry + 1 + CYCLE_ID + 8, row->id, 32);
-    p2l_cursor_open(&cursor, state, NETTING, prefix, sizeof prefix, NULL);
+    p2l_cursor_open(&cursor, state, NETTING, prefix, sizeof prefix, nullptr);
     for (int number = 0; p2l_cursor_next(&cursor, &key, &value); number++) {
         struct p2l_reader reader = p2l_reader_over(value);
         uint64_t skipped, opened_ms;
@@ -193,7 +193,7 @@ static int add_leaf(struct p2l_sweep *sweep, unsigned table, struct p2l_span key
     uint8_t *out;
     if (size > sweep->capacity) {
         void *memory = p2l_reallocate(sweep->leaves, 2 * size + 4096);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         sweep->leaves = memory;
         sweep->capacity = 2 * size + 4096;
@@ -212,7 +212,7 @@ static void add_leaves(const struct p2l_state *state, struct p2l_sweep *sweep, u
 {
     struct p2l_trade_cursor cursor;
     struct p2l_span key, value;
-    p2l_trade_cursor_open(&cursor, state, table, id, 32, NULL);
+    p2l_trade_cursor_open(&cursor, state, table, id, 32, nullptr);
     for (; sweep->status == P2L_OK && p2l_trade_cursor_next(&cursor, &key, &value); sweep->cost += RETIRED_ROW_COST)
         if (!add_leaf(sweep, table, key, value))
             sweep->status = P2L_NO_MEMORY;
@@ -298,7 +298,7 @@ static enum verdict visit_follower(struct p2l_state *state, struct p2l_sweep *sw
     struct p2l_span value;
     uint8_t first_leg[36] = {0};
     memcpy(first_leg, row->id, 32);
-    if (row->leg_count > P2L_LEGS_MAX || !p2l_trade_row_get(state, LEGS, first_leg, NULL, &value))
+    if (row->leg_count > P2L_LEGS_MAX || !p2l_trade_row_get(state, LEGS, first_leg, nullptr, &value))
         return KEPT;
     if (!p2l_instruction_read(state, row->pair, &principal))
         return FOR_PYTHON;
@@ -315,7 +315,7 @@ static enum verdict keep_until(struct p2l_sweep *sweep, uint64_t finished_ms)
     return KEPT;
 }
 
-/* `height` is the subject under which the index lists the row, or NULL in a pass over the table. */
+/* `height` is the subject under which the index lists the row, or nullptr in a pass over the table. */
 static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep *sweep, const uint8_t id[32],
                                       const uint8_t *height)
 {
@@ -325,7 +325,7 @@ static enum verdict visit_instruction(struct p2l_state *state, struct p2l_sweep 
     int is_listed;
     if (!p2l_instruction_read(state, id, &row) || row.calendar.size > sizeof market)
         return FOR_PYTHON;
-    if (height != NULL && (!row.is_principal || row.final.time_ms > sweep->before_ms ||
+    if (height != nullptr && (!row.is_principal || row.final.time_ms > sweep->before_ms ||
                            row.final.height != p2l_load64(height) >> 8 * (8 - INDEX_SUBJECT_BYTES)))
         return FOR_PYTHON;
     if (!row.is_principal)
@@ -379,11 +379,11 @@ int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sw
         return P2L_OK;
     while (sweep->status == P2L_OK && sweep->cost < sweep->budget) {
         if (verdict == CHANGED) /* A cursor does not survive a write. */
-            p2l_cursor_open(&cursor, state, table, IDS_PREFIX, table == SHARED, sweep->after_size ? sweep->after : NULL);
+            p2l_cursor_open(&cursor, state, table, IDS_PREFIX, table == SHARED, sweep->after_size ? sweep->after : nullptr);
         if (!p2l_cursor_next(&cursor, &found, &row))
             break;
         memcpy(key, found.data, found.size);
-        verdict = table == SHARED ? visit_page(state, sweep, key, row) : visit_instruction(state, sweep, key, NULL);
+        verdict = table == SHARED ? visit_page(state, sweep, key, row) : visit_instruction(state, sweep, key, nullptr);
         if (verdict == FOR_PYTHON)
             break;
         sweep->cost++;
@@ -408,7 +408,7 @@ int p2l_sweep_entries(struct p2l_state *state, const uint8_t *entries, size_t si
         if (prefetched == 0)
             prefetched = p2l_prefetch_retirements(state, entries, WIDTH, size / WIDTH);
         prefetched--;
-        p2l_cursor_open(&cursor, state, INSTRUCTIONS, entries + INDEX_SUBJECT_BYTES, PART, NULL);
+        p2l_cursor_open(&cursor, state, INSTRUCTIONS, entries + INDEX_SUBJECT_BYTES, PART, nullptr);
         if (!p2l_cursor_next(&cursor, &found, &row))
             break;
         memcpy(id, found.data, sizeof id);

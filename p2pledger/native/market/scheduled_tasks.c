@@ -20,7 +20,7 @@ static int next_due(const struct p2l_dealings *dealings, uint8_t key[41])
     struct p2l_cursor cursor;
     struct p2l_span found, row;
     uint8_t now[8];
-    p2l_cursor_open(&cursor, dealings->journal.state, DUE, NULL, 0, NULL);
+    p2l_cursor_open(&cursor, dealings->journal.state, DUE, nullptr, 0, nullptr);
     if (!p2l_cursor_next(&cursor, &found, &row))
         return 0;
     memcpy(key, found.data, 41);
@@ -81,7 +81,7 @@ int p2l_settle_due(struct p2l_state *state, uint64_t height, uint64_t time_ms, u
     dealings.conditions = p2l_conditions_open(state, time_ms);
     p2l_random((uint8_t *)secret, sizeof secret); /* without it the prints are no secret */
 
-    while (dealings.conditions != NULL && moved->cost < budget && next_due(&dealings, key)) {
+    while (dealings.conditions != nullptr && moved->cost < budget && next_due(&dealings, key)) {
         uint64_t cost = 0;
         /* Python asks before each of its tasks, so the first one shows whether the core will get far. */
         if (key[8] == DUE_SETTLE && settled++ > prefetched) {

@@ -78,7 +78,7 @@ static int put_pair(struct p2l_state *state, unsigned table, const uint8_t *key,
     return p2l_state_put(state, table, key, row, size);
 }
 
-/* The first row with a prefix after a key (NULL: from the start). Writes move rows, so no cursor is kept. */
+/* The first row with a prefix after a key (nullptr: from the start). Writes move rows, so no cursor is kept. */
 static int next_row(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t prefix_size,
                     const uint8_t *after, struct p2l_span *key, struct p2l_span *row)
 {
@@ -100,9 +100,9 @@ static int has_shares(const struct p2l_state *state, const uint8_t *asset, const
     struct p2l_span found, row;
     memcpy(key, account, 32);
     memcpy(key + 32, asset, 16);
-    if (after != NULL)
+    if (after != nullptr)
         memcpy(key + 48, after, 32);
-    return next_row(state, BENEFICIARIES, key, 48, after != NULL ? key : NULL, &found, &row);
+    return next_row(state, BENEFICIARIES, key, 48, after != nullptr ? key : nullptr, &found, &row);
 }
 
 /* The holding after the run's position, unless customers' shares come first or belong to it. Its key goes to `key`. */
@@ -114,10 +114,10 @@ static int next_holding(const struct p2l_state *state, const uint8_t *asset, con
         return 0;
     memcpy(key, asset, 16);
     memcpy(key + 16, run->position, 32);
-    if (!next_row(state, HOLDINGS, asset, 16, run->has_position ? key : NULL, &found, &row))
+    if (!next_row(state, HOLDINGS, asset, 16, run->has_position ? key : nullptr, &found, &row))
         return 0;
     memcpy(key, found.data, HOLDING_KEY);
-    return read_holding(row, holding) && !has_shares(state, asset, key + 16, NULL);
+    return read_holding(row, holding) && !has_shares(state, asset, key + 16, nullptr);
 }
 
 /* What an account's holding of an asset is after a credit to its free units. 0 if it would exceed 64 bits. */
@@ -189,7 +189,7 @@ int p2l_pay_holders(struct p2l_state *state, const uint8_t action[32], const uin
     memcpy(entitled + 1, action, 32);
     memcpy(entitled + 33, run->position, 48);
     while (has_tables(state) && run->count < run->limit &&
-           next_row(state, CORPORATE_ACTIONS, entitled, 33, run->has_position ? entitled : NULL, &found, &row)) {
+           next_row(state, CORPORATE_ACTIONS, entitled, 33, run->has_position ? entitled : nullptr, &found, &row)) {
         memcpy(entitled, found.data, KEY);
         if (memcmp(account + 32, NO_CUSTOMER, 16) != 0 || !read_pair(row, entitlement) ||
             !apply_ratio(ratio, entitlement[0], &amount) || amount > funds - *paid)

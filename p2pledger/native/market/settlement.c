@@ -82,11 +82,11 @@ static int check_makers(const struct p2l_dealings *dealings, const uint8_t *cons
             total += gifts[k].amount;
         }
         for (int k = 0; k < 2 && reason == P2L_REASON_OK; k++)
-            reason = p2l_permission_check(dealings->conditions, INSTRUCT, makers[k], gifts[i].asset, total, NULL);
+            reason = p2l_permission_check(dealings->conditions, INSTRUCT, makers[k], gifts[i].asset, total, nullptr);
         if (reason == P2L_REASON_OK && memcmp(gifts[i].deliverer, makers[0], 32) != 0 &&
             memcmp(gifts[i].deliverer, makers[1], 32) != 0)
             reason =
-                p2l_permission_check(dealings->conditions, AFFIRM, gifts[i].deliverer, gifts[i].asset, gifts[i].amount, NULL);
+                p2l_permission_check(dealings->conditions, AFFIRM, gifts[i].deliverer, gifts[i].asset, gifts[i].amount, nullptr);
     }
     return reason;
 }
@@ -98,7 +98,7 @@ static uint64_t consent_of(const struct p2l_state *state, const struct p2l_instr
     for (int is_by_party = 0; is_by_party < 2; is_by_party++)
         for (int i = -2; i < count; i++) {
             const uint8_t *other = i >= 0                                 ? legs[i].deliverer
-                                   : i == -1 && row->counterparty != NULL ? row->counterparty
+                                   : i == -1 && row->counterparty != nullptr ? row->counterparty
                                                                           : row->by;
             if (is_by_party ? p2l_same_holder(state, other, account) : memcmp(other, account, 32) == 0)
                 return i == -2 || (i == -1 && row->has_pair) ? INSTRUCT : AFFIRM;
@@ -269,7 +269,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
         (row.has_pair && !p2l_instruction_read(state, row.pair, &follower)))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
-    if (calendar == NULL || !find_day(dealings, calendar, &row, &day))
+    if (calendar == nullptr || !find_day(dealings, calendar, &row, &day))
         return 0;
     if (operation == 0 && (calendar->netting != NETTING_GROSS || p2l_is_due_on_closed_day(calendar, &row)))
         return 0; /* what falls due in a market that nets belongs to a cycle */
@@ -298,7 +298,7 @@ int p2l_settle(struct p2l_dealings *dealings, const struct p2l_settle *operation
     struct p2l_affirmation said;
     const uint8_t *principal;
     uint64_t cost;
-    if (dealings->time_ms > P2L_TIME_MAX || !p2l_is_permitted(dealings->conditions, SETTLE, operation->by, NULL, 0) ||
+    if (dealings->time_ms > P2L_TIME_MAX || !p2l_is_permitted(dealings->conditions, SETTLE, operation->by, nullptr, 0) ||
         !p2l_instruction_read(state, operation->instruction, &row))
         return 0;
     principal = row.is_principal ? row.id : row.pair;

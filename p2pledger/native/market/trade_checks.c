@@ -53,7 +53,7 @@ static int read_open_actions(const struct p2l_state *state, const uint8_t *asset
     struct p2l_span key, row;
     int count = 0;
     memcpy(prefix + 1, asset, size);
-    p2l_cursor_open(&cursor, state, CORPORATE_ACTIONS, prefix, 1 + size, NULL);
+    p2l_cursor_open(&cursor, state, CORPORATE_ACTIONS, prefix, 1 + size, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row))
         if (count == ACTIONS_MAX || !read_action(state, key.data + sizeof prefix, &actions[count++]))
             return -1;
@@ -160,7 +160,7 @@ static int read_principals(const struct p2l_state *state, const struct p2l_deliv
     for (int end = DELIVERER; end <= RECEIVER; end++) {
         out->owners[end] = delivery->customers[end];
         if (!p2l_holder_of(state, delivery->accounts[end], &out->firms[end]) ||
-            (out->owners[end] == NULL && !p2l_beneficial_owner_of(state, delivery->accounts[end], &out->owners[end])))
+            (out->owners[end] == nullptr && !p2l_beneficial_owner_of(state, delivery->accounts[end], &out->owners[end])))
             return 0;
     }
     return 1;

@@ -41,14 +41,14 @@ int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *s
 int p2l_trade_key_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
                        const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count)
 {
-    const int has_reference = row->reference.size > 0 || (pair != NULL && pair->reference.size > 0);
+    const int has_reference = row->reference.size > 0 || (pair != nullptr && pair->reference.size > 0);
     return has_reference ? p2l_trade_subject_make(key, state, row, pair, legs, kinds, count) : 0;
 }
 
 int p2l_trade_subject_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
                            const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count)
 {
-    const struct p2l_span reference = row->reference.size > 0 || pair == NULL ? row->reference : pair->reference;
+    const struct p2l_span reference = row->reference.size > 0 || pair == nullptr ? row->reference : pair->reference;
     uint8_t subject[sizeof key->subject], digest[32];
     int has_security = 0;
     for (int i = 0; i < count; i++) {
@@ -85,9 +85,9 @@ int p2l_trade_key_lists_any(struct p2l_trade_key *key, const struct p2l_state *s
     struct p2l_cursor cursor;
     struct p2l_span found, row;
     key->row_key[AT_UNBOOKED] = (uint8_t)unbooked;
-    p2l_cursor_open(&cursor, state, SHARED, key->row_key, AT_ID, NULL);
+    p2l_cursor_open(&cursor, state, SHARED, key->row_key, AT_ID, nullptr);
     while (p2l_cursor_next(&cursor, &found, &row))
-        if (besides == NULL || memcmp(found.data + AT_ID, besides, 32) != 0)
+        if (besides == nullptr || memcmp(found.data + AT_ID, besides, 32) != 0)
             return 1;
     return 0;
 }
@@ -130,11 +130,6 @@ int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, i
 
 /* Keys of terms ------------------------------------------------------------------------------------------------- */
 
-static uint64_t add_up_to_limit(uint64_t one, uint64_t other)
-{
-    return one > UINT64_MAX - other ? UINT64_MAX : one + other;
-}
-
 int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *key, const struct p2l_state *state,
                        const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
 {
@@ -147,9 +142,9 @@ int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *
             const int bit = p2l_trade_key_bit(key, state, legs[i].deliverer);
             if (bit <= 0)
                 return 0;
-            numbers[bit] = add_up_to_limit(numbers[bit], legs[i].amount);
+            numbers[bit] = p2l_saturating_add(numbers[bit], legs[i].amount);
         } else if (!legs[i].is_charge) {
-            terms->cash = add_up_to_limit(terms->cash, legs[i].amount);
+            terms->cash = p2l_saturating_add(terms->cash, legs[i].amount);
         }
     }
     memcpy(text, key->subject, sizeof key->subject);
@@ -172,9 +167,9 @@ int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_
     memcpy(after, terms->row_key, AT_CLASS);
     after[AT_CLASS] = (uint8_t)class;
     p2l_store64(after + AT_HIGHEST, terms->cash - terms->tolerance - 1);
-    p2l_cursor_open(&cursor, state, SHARED, after, AT_HIGHEST, has_lowest ? after : NULL);
+    p2l_cursor_open(&cursor, state, SHARED, after, AT_HIGHEST, has_lowest ? after : nullptr);
     for (int i = 0; i < MAX_CANDIDATES && p2l_cursor_next(&cursor, &found, &row); i++) {
-        if (p2l_load64(found.data + AT_LOWEST) <= add_up_to_limit(terms->cash, terms->tolerance))
+        if (p2l_load64(found.data + AT_LOWEST) <= p2l_saturating_add(terms->cash, terms->tolerance))
             return 1;
         if (class <= P2L_BOTH_FIRMS)
             break;
@@ -187,7 +182,7 @@ int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *
 {
     const uint64_t tolerance = class <= P2L_BOTH_FIRMS ? 0 : terms->tolerance;
     terms->row_key[AT_CLASS] = (uint8_t)class;
-    p2l_store64(terms->row_key + AT_HIGHEST, add_up_to_limit(terms->cash, tolerance));
+    p2l_store64(terms->row_key + AT_HIGHEST, p2l_saturating_add(terms->cash, tolerance));
     p2l_store64(terms->row_key + AT_LOWEST, terms->cash > tolerance ? terms->cash - tolerance : 0);
     memcpy(terms->row_key + AT_ID, id, 32);
     return put_listing(key, journal, terms->row_key);
@@ -199,7 +194,7 @@ static int has_shared_row(const struct p2l_state *state, const uint8_t *prefix, 
 {
     struct p2l_cursor cursor;
     struct p2l_span found, row;
-    p2l_cursor_open(&cursor, state, SHARED, prefix, size, NULL);
+    p2l_cursor_open(&cursor, state, SHARED, prefix, size, nullptr);
     return p2l_cursor_next(&cursor, &found, &row);
 }
 

@@ -25,7 +25,7 @@ struct p2l_terms_key {
     uint64_t cash, tolerance;
 };
 
-/* key_of: 1; 0 if there is none; -1 if it is for Python. `pair` may be NULL. */
+/* key_of: 1; 0 if there is none; -1 if it is for Python. `pair` may be nullptr. */
 int p2l_trade_key_make(struct p2l_trade_key *key, const struct p2l_state *state, const struct p2l_instruction *row,
                        const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count);
 /* subject_of, likewise. Without `has_reference`, the key serves only to make a key of terms. */
@@ -42,7 +42,7 @@ int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *
 int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct p2l_state *state);
 /* TradeKey.bit_of, or -1. */
 int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t *account);
-/* Whether any instruction is listed, apart from `besides`, which may be NULL. */
+/* Whether any instruction is listed, apart from `besides`, which may be nullptr. */
 int p2l_trade_key_lists_any(struct p2l_trade_key *key, const struct p2l_state *state, int unbooked, const uint8_t *besides);
 int p2l_trade_key_lists_side(struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t id[32]);
 int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32]);

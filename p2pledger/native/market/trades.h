@@ -115,7 +115,7 @@ int p2l_advance_cycle(struct p2l_dealings *dealings, const uint8_t item[41], uin
 struct p2l_take {
     const uint8_t *offer, *by;
     uint64_t lots;
-    const uint8_t *pays, *gets; /* the stated terms of all lots; NULL and 0 where not stated */
+    const uint8_t *pays, *gets; /* the stated terms of all lots; nullptr and 0 where not stated */
     uint64_t pays_amount, gets_amount;
 };
 int p2l_take_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_take *operation);

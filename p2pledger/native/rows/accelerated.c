@@ -11,7 +11,7 @@ static const struct accelerator {
     const char *name;
     p2l_accelerator *run;
     int takes_keywords;
-    PyTypeObject *context[MAX_CONTEXT + 1]; /* the type of each constant, up to a NULL */
+    PyTypeObject *context[MAX_CONTEXT + 1]; /* the type of each constant, up to a nullptr */
 } ACCELERATORS[] = {
     {"init", p2l_rows_init, 1, {&P2L_LAYOUT_TYPE, &PyTuple_Type}},
     {"replace", p2l_rows_replace, 1, {&PyBaseObject_Type}},
@@ -19,13 +19,13 @@ static const struct accelerator {
     {"decode", p2l_rows_decode, 0, {&P2L_CONVERSION_TYPE, &PyBaseObject_Type}},
     {"encode", p2l_rows_encode, 0, {&P2L_CONVERSION_TYPE, &PyBaseObject_Type}},
     {"key", p2l_rows_key, 0, {&PyLong_Type}},
-    {"hash", p2l_rows_hash, 0, {NULL}},
-    {"read", p2l_rows_read, 0, {NULL}},
+    {"hash", p2l_rows_hash, 0, {nullptr}},
+    {"read", p2l_rows_read, 0, {nullptr}},
     {"decode_any", p2l_rows_decode_any, 0, {&PyDict_Type}},
     {"get", p2l_rows_get, 0, {&PyBaseObject_Type}},
     {"numbered", p2l_rows_numbered, 0, {&PyBaseObject_Type}},
-    {"written", p2l_rows_written, 0, {NULL}},
-    {"put", p2l_rows_put, 0, {NULL}},
+    {"written", p2l_rows_written, 0, {nullptr}},
+    {"put", p2l_rows_put, 0, {nullptr}},
     {"encode_journal", p2l_rows_encode_journal, 0, {&PyLong_Type}},
 };
 
@@ -39,10 +39,10 @@ struct accelerated {
 static PyObject *accelerated_call(PyObject *callable, PyObject *const *arguments, size_t flags, PyObject *keywords)
 {
     const struct accelerated *self = (const struct accelerated *)callable;
-    if (keywords == NULL || self->accelerator->takes_keywords) {
+    if (keywords == nullptr || self->accelerator->takes_keywords) {
         const struct p2l_python_call call = {PySequence_Fast_ITEMS(self->context), arguments, PyVectorcall_NARGS(flags), keywords};
         PyObject *result = self->accelerator->run(&call);
-        if (result != NULL || PyErr_Occurred())
+        if (result != nullptr || PyErr_Occurred())
             return result;
     }
     return PyObject_Vectorcall(self->reference, arguments, flags, keywords);
@@ -51,7 +51,7 @@ static PyObject *accelerated_call(PyObject *callable, PyObject *const *arguments
 static int accepts_context(const struct accelerator *accelerator, PyObject *context)
 {
     Py_ssize_t i;
-    for (i = 0; accelerator->context[i] != NULL; i++)
+    for (i = 0; accelerator->context[i] != nullptr; i++)
         if (i == PyTuple_GET_SIZE(context) || !PyObject_TypeCheck(PyTuple_GET_ITEM(context, i), accelerator->context[i]))
             return 0;
     return i == PyTuple_GET_SIZE(context);
@@ -59,20 +59,20 @@ static int accepts_context(const struct accelerator *accelerator, PyObject *cont
 
 static PyObject *accelerated_new(PyTypeObject *type, PyObject *arguments, PyObject *keywords)
 {
-    static char *parameters[] = {"name", "reference", "context", NULL};
-    const struct accelerator *accelerator = NULL;
+    static char *parameters[] = {"name", "reference", "context", nullptr};
+    const struct accelerator *accelerator = nullptr;
     struct accelerated *self;
     PyObject *reference, *context;
     const char *name;
     if (!PyArg_ParseTupleAndKeywords(arguments, keywords, "sOO!", parameters, &name, &reference, &PyTuple_Type, &context))
-        return NULL;
+        return nullptr;
     for (size_t i = 0; i < sizeof ACCELERATORS / sizeof *ACCELERATORS; i++)
         if (strcmp(name, ACCELERATORS[i].name) == 0)
             accelerator = &ACCELERATORS[i];
-    if (accelerator == NULL || !accepts_context(accelerator, context))
+    if (accelerator == nullptr || !accepts_context(accelerator, context))
         return PyErr_Format(PyExc_ValueError, "there is no accelerator '%s' with this context", name);
-    if ((self = (struct accelerated *)type->tp_alloc(type, 0)) == NULL)
-        return NULL;
+    if ((self = (struct accelerated *)type->tp_alloc(type, 0)) == nullptr)
+        return nullptr;
     self->call = accelerated_call;
     self->accelerator = accelerator;
     self->reference = Py_NewRef(reference);
@@ -82,7 +82,7 @@ static PyObject *accelerated_new(PyTypeObject *type, PyObject *arguments, PyObje
 
 static PyObject *accelerated_bind(PyObject *self, PyObject *instance, PyObject *Py_UNUSED(owner))
 {
-    return instance == NULL || instance == Py_None ? Py_NewRef(self) : PyMethod_New(self, instance);
+    return instance == nullptr || instance == Py_None ? Py_NewRef(self) : PyMethod_New(self, instance);
 }
 
 /* Like a function, it is pickled and copied by name. */
@@ -110,11 +110,11 @@ static void accelerated_free(PyObject *callable)
     Py_TYPE(callable)->tp_free(callable);
 }
 
-static PyMethodDef METHODS[] = {{"__reduce__", accelerated_reduce, METH_NOARGS, NULL}, {0}};
-static PyGetSetDef PROPERTIES[] = {{"__dict__", PyObject_GenericGetDict, PyObject_GenericSetDict, NULL, NULL}, {0}};
+static PyMethodDef METHODS[] = {{"__reduce__", accelerated_reduce, METH_NOARGS, nullptr}, {0}};
+static PyGetSetDef PROPERTIES[] = {{"__dict__", PyObject_GenericGetDict, PyObject_GenericSetDict, nullptr, nullptr}, {0}};
 
 static PyTypeObject ACCELERATED_TYPE = {
-    PyVarObject_HEAD_INIT(NULL, 0)
+    PyVarObject_HEAD_INIT(nullptr, 0)
     .tp_name = "p2pledger._core.Accelerated",
     .tp_doc = "A Python function whose usual calls run in C.",
     .tp_basicsize = sizeof(struct accelerated),
@@ -134,6 +134,6 @@ PyObject *p2l_rows_types(void)
 {
     if (p2l_rows_intern_names() < 0 || PyType_Ready(&ACCELERATED_TYPE) < 0 || PyType_Ready(&P2L_CONVERSION_TYPE) < 0 ||
         PyType_Ready(&P2L_LAYOUT_TYPE) < 0)
-        return NULL;
+        return nullptr;
     return PyTuple_Pack(3, &ACCELERATED_TYPE, &P2L_CONVERSION_TYPE, &P2L_LAYOUT_TYPE);
 }

@@ -36,7 +36,7 @@ static PyObject *default_at(const struct conversion *conversion, Py_ssize_t inde
 static int is_valid_record(const struct conversion *conversion)
 {
     Py_ssize_t last = -1;
-    if (conversion->layout == NULL || conversion->counts == NULL || conversion->defaults == NULL)
+    if (conversion->layout == nullptr || conversion->counts == nullptr || conversion->defaults == nullptr)
         return 0;
     for (Py_ssize_t schema = 1; schema <= PyTuple_GET_SIZE(conversion->counts); schema++) {
         const Py_ssize_t count = field_count(conversion, schema);
@@ -56,7 +56,7 @@ static int is_valid(const struct conversion *conversion)
             return 0;
     switch (conversion->form) {
     case ENUMERATION:
-        return conversion->members != NULL;
+        return conversion->members != nullptr;
     case OPTIONAL:
     case LIST:
         return PyTuple_GET_SIZE(conversion->parts) == 1;
@@ -69,15 +69,15 @@ static int is_valid(const struct conversion *conversion)
 
 static PyObject *conversion_new(PyTypeObject *type, PyObject *arguments, PyObject *keywords)
 {
-    static char *parameters[] = {"form", "parts", "members", "layout", "counts", "defaults", NULL};
-    PyObject *parts, *members = NULL, *layout = NULL, *counts = NULL, *defaults = NULL;
+    static char *parameters[] = {"form", "parts", "members", "layout", "counts", "defaults", nullptr};
+    PyObject *parts, *members = nullptr, *layout = nullptr, *counts = nullptr, *defaults = nullptr;
     struct conversion *conversion;
     const char *name;
     if (!PyArg_ParseTupleAndKeywords(arguments, keywords, "sO!|$O!O!O!O!", parameters, &name, &PyTuple_Type, &parts, &PyDict_Type,
                                      &members, &P2L_LAYOUT_TYPE, &layout, &PyTuple_Type, &counts, &PyTuple_Type, &defaults))
-        return NULL;
-    if ((conversion = (struct conversion *)type->tp_alloc(type, 0)) == NULL)
-        return NULL;
+        return nullptr;
+    if ((conversion = (struct conversion *)type->tp_alloc(type, 0)) == nullptr)
+        return nullptr;
     while (conversion->form < FORM_COUNT && strcmp(name, FORM_NAMES[conversion->form]) != 0)
         conversion->form++;
     conversion->parts = Py_NewRef(parts);
@@ -103,7 +103,7 @@ static void conversion_free(PyObject *self)
 }
 
 PyTypeObject P2L_CONVERSION_TYPE = {
-    PyVarObject_HEAD_INIT(NULL, 0)
+    PyVarObject_HEAD_INIT(nullptr, 0)
     .tp_name = "p2pledger._core.Conversion",
     .tp_doc = "How a field's value differs from the plain value that is encoded.",
     .tp_basicsize = sizeof(struct conversion),
@@ -112,7 +112,7 @@ PyTypeObject P2L_CONVERSION_TYPE = {
     .tp_dealloc = conversion_free,
 };
 
-/* Both directions. Like accelerators, they return a new reference, or NULL for an error or to decline. */
+/* Both directions. Like accelerators, they return a new reference, or nullptr for an error or to decline. */
 typedef PyObject *converter(const struct conversion *conversion, PyObject *value);
 static converter from_plain, to_plain;
 
@@ -120,15 +120,15 @@ static PyObject *convert_items(const struct conversion *conversion, PyObject *it
 {
     PyObject *converted;
     if (!PyTuple_CheckExact(items))
-        return NULL;
+        return nullptr;
     if (conversion->form == TUPLE && PyTuple_GET_SIZE(items) != PyTuple_GET_SIZE(conversion->parts))
-        return NULL;
+        return nullptr;
     if (conversion->form == LIST && part_at(conversion, 0)->form == PLAIN)
         return Py_NewRef(items);
     converted = PyTuple_New(PyTuple_GET_SIZE(items));
-    for (Py_ssize_t i = 0; converted != NULL && i < PyTuple_GET_SIZE(items); i++) {
+    for (Py_ssize_t i = 0; converted != nullptr && i < PyTuple_GET_SIZE(items); i++) {
         PyObject *item = convert(part_at(conversion, i), PyTuple_GET_ITEM(items, i));
-        if (item == NULL)
+        if (item == nullptr)
             Py_CLEAR(converted);
         else
             PyTuple_SET_ITEM(converted, i, item);
@@ -138,7 +138,7 @@ static PyObject *convert_items(const struct conversion *conversion, PyObject *it
 
 static PyObject *find_member(const struct conversion *conversion, PyObject *value)
 {
-    return PyLong_Check(value) || PyUnicode_Check(value) ? PyDict_GetItemWithError(conversion->members, value) : NULL;
+    return PyLong_Check(value) || PyUnicode_Check(value) ? PyDict_GetItemWithError(conversion->members, value) : nullptr;
 }
 
 /* Decoding ------------------------------------------------------------------------------------------------------ */
@@ -148,14 +148,14 @@ static PyObject *record_from_plain(const struct conversion *conversion, PyObject
     const struct p2l_layout *layout = conversion->layout;
     PyObject *record;
     if (conversion->form != RECORD || count < field_count(conversion, 1) || count > layout->count)
-        return NULL;
-    if ((record = layout->kind->tp_alloc(layout->kind, 0)) == NULL)
-        return NULL;
+        return nullptr;
+    if ((record = layout->kind->tp_alloc(layout->kind, 0)) == nullptr)
+        return nullptr;
     for (Py_ssize_t i = 0; i < layout->count; i++) {
         PyObject *field = from_plain(part_at(conversion, i), i < count ? values[i] : default_at(conversion, i));
-        if (field == NULL) {
+        if (field == nullptr) {
             Py_DECREF(record);
-            return NULL;
+            return nullptr;
         }
         *p2l_layout_slot(layout, record, i) = field;
     }
@@ -175,9 +175,9 @@ static PyObject *from_plain(const struct conversion *conversion, PyObject *value
     case TUPLE:
         return convert_items(conversion, value, from_plain);
     case RECORD:
-        return PyTuple_CheckExact(value) ? record_from_plain(conversion, PySequence_Fast_ITEMS(value), PyTuple_GET_SIZE(value)) : NULL;
+        return PyTuple_CheckExact(value) ? record_from_plain(conversion, PySequence_Fast_ITEMS(value), PyTuple_GET_SIZE(value)) : nullptr;
     default:
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -203,10 +203,10 @@ static int is_whole_row(const struct conversion *conversion, PyObject *values)
 PyObject *p2l_rows_decode(const struct p2l_python_call *call)
 {
     const struct conversion *conversion = (const struct conversion *)call->context[0];
-    PyObject *values, *record = NULL;
+    PyObject *values, *record = nullptr;
     if (conversion->form != RECORD || call->count != 1 || !PyBytes_CheckExact(call->arguments[0]))
-        return NULL;
-    if ((values = PyObject_CallOneArg(call->context[1], call->arguments[0])) == NULL)
+        return nullptr;
+    if ((values = PyObject_CallOneArg(call->context[1], call->arguments[0])) == nullptr)
         return p2l_rows_decline_invalid();
     if (is_whole_row(conversion, values))
         record = record_from_plain(conversion, PySequence_Fast_ITEMS(values) + 1, PyTuple_GET_SIZE(values) - 1);
@@ -224,7 +224,7 @@ static Py_ssize_t earliest_schema(const struct conversion *conversion, PyObject 
         for (Py_ssize_t i = field_count(conversion, schema - 1); i < field_count(conversion, schema); i++) {
             PyObject *field = Py_XNewRef(*p2l_layout_slot(conversion->layout, record, i));
             int is_set, is_default;
-            if (field == NULL)
+            if (field == nullptr)
                 return 0;
             is_set = part_at(conversion, i)->form == OPTIONAL ? field != Py_None : PyObject_IsTrue(field);
             is_default = is_set < 0 ? -1 : PyObject_RichCompareBool(field, default_at(conversion, i), Py_EQ);
@@ -243,29 +243,29 @@ static PyObject *record_to_plain(const struct conversion *conversion, PyObject *
     PyObject *values, *value;
     Py_ssize_t schema, count;
     if (conversion->form != RECORD || !Py_IS_TYPE(record, conversion->layout->kind))
-        return NULL;
+        return nullptr;
     if ((schema = earliest_schema(conversion, record)) == 0)
-        return NULL;
+        return nullptr;
     count = field_count(conversion, schema);
-    if ((values = PyTuple_New(is_row + count)) == NULL)
-        return NULL;
+    if ((values = PyTuple_New(is_row + count)) == nullptr)
+        return nullptr;
     if (is_row) {
-        if ((value = PyLong_FromSsize_t(schema)) == NULL)
+        if ((value = PyLong_FromSsize_t(schema)) == nullptr)
             goto fail;
         PyTuple_SET_ITEM(values, 0, value);
     }
     for (Py_ssize_t i = 0; i < count; i++) {
         PyObject *field = Py_XNewRef(*p2l_layout_slot(conversion->layout, record, i));
-        value = field == NULL ? NULL : to_plain(part_at(conversion, i), field);
+        value = field == nullptr ? nullptr : to_plain(part_at(conversion, i), field);
         Py_XDECREF(field);
-        if (value == NULL)
+        if (value == nullptr)
             goto fail;
         PyTuple_SET_ITEM(values, is_row + i, value);
     }
     return values;
 fail:
     Py_DECREF(values);
-    return NULL;
+    return nullptr;
 }
 
 static PyObject *to_plain(const struct conversion *conversion, PyObject *value)
@@ -275,7 +275,7 @@ static PyObject *to_plain(const struct conversion *conversion, PyObject *value)
         return Py_NewRef(value);
     case ENUMERATION:
         if (find_member(conversion, value) != value)
-            return NULL;
+            return nullptr;
         return PyLong_Check(value) ? PyNumber_Positive(value) : PyUnicode_FromObject(value);
     case OPTIONAL:
         return value == Py_None ? Py_NewRef(value) : to_plain(part_at(conversion, 0), value);
@@ -285,7 +285,7 @@ static PyObject *to_plain(const struct conversion *conversion, PyObject *value)
     case RECORD:
         return record_to_plain(conversion, value, 0);
     default:
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -294,10 +294,10 @@ PyObject *p2l_rows_encode(const struct p2l_python_call *call)
 {
     PyObject *values, *data;
     if (call->count != 1)
-        return NULL;
-    if ((values = record_to_plain((const struct conversion *)call->context[0], call->arguments[0], 1)) == NULL)
-        return NULL;
+        return nullptr;
+    if ((values = record_to_plain((const struct conversion *)call->context[0], call->arguments[0], 1)) == nullptr)
+        return nullptr;
     data = PyObject_CallOneArg(call->context[1], values);
     Py_DECREF(values);
-    return data != NULL ? data : p2l_rows_decline_invalid();
+    return data != nullptr ? data : p2l_rows_decline_invalid();
 }

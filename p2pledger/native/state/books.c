@@ -34,12 +34,12 @@ int p2l_books_reserve(struct p2l_books *books, size_t more)
     while (capacity < books->count + more)
         capacity *= 2;
     memory = p2l_reallocate(books->rows, capacity * sizeof *books->rows);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     books->rows = memory;
     slot_count = 2 * capacity; /* of which at most half are taken */
     memory = p2l_allocate(slot_count * sizeof *books->slots);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     free(books->slots);
     books->slots = memory;
@@ -61,7 +61,7 @@ int p2l_books_reserve_notes(struct p2l_books *books, size_t count)
     if (count <= books->note_capacity)
         return 1;
     memory = p2l_reallocate(books->notes, count * sizeof *books->notes);
-    if (memory == NULL)
+    if (memory == nullptr)
         return 0;
     books->notes = memory;
     books->note_capacity = count;
@@ -93,7 +93,7 @@ uint32_t p2l_books_row(struct p2l_books *books, unsigned table, const uint8_t *a
     row = &books->rows[books->count];
     row->amounts[0] = row->amounts[1] = 0;
     row->print = print;
-    row->value.data = NULL;
+    row->value.data = nullptr;
     row->table = (uint8_t)table;
     row->read = row->changed = 0;
     memcpy(row->key, key, width);
@@ -106,10 +106,10 @@ uint32_t p2l_books_find(struct p2l_books *books, const struct p2l_state *state, 
                         const uint8_t *account)
 {
     size_t known = books->count;
-    uint32_t number = p2l_books_row(books, table, asset, account, NULL);
+    uint32_t number = p2l_books_row(books, table, asset, account, nullptr);
     struct p2l_books_row *row = &books->rows[number];
     if (books->count > known && !p2l_state_get(state, table, row->key, &row->value))
-        row->value.data = NULL;
+        row->value.data = nullptr;
     return number;
 }
 
@@ -117,17 +117,17 @@ struct p2l_books_row *p2l_books_read(struct p2l_books *books, uint32_t number)
 {
     struct p2l_books_row *row = &books->rows[number];
     if (!row->read) {
-        if (row->value.data != NULL) {
+        if (row->value.data != nullptr) {
             struct p2l_reader reader = p2l_reader_over(row->value);
             int amounts = amounts_of(row->table);
             if (!p2l_read_versioned(&reader, 1 + (uint64_t)amounts))
-                return NULL;
+                return nullptr;
             for (int i = 0; i < amounts; i++)
                 if (!p2l_read_uint(&reader, &row->amounts[i]))
-                    return NULL;
+                    return nullptr;
             /* No state that grew by the rules breaks this sum; one that does is not for the bulk path. */
             if (reader.position != reader.end || row->amounts[0] > UINT64_MAX - row->amounts[1])
-                return NULL;
+                return nullptr;
         }
         row->read = 1;
     }
@@ -151,7 +151,7 @@ static int rows_write(const struct p2l_books *books, struct p2l_state *state, un
         if (row->table != table || !row->changed)
             continue;
         if (row->amounts[0] == 0 && row->amounts[1] == 0) {
-            if (row->value.data != NULL)
+            if (row->value.data != nullptr)
                 status = p2l_state_delete(state, table, row->key, &found);
             continue;
         }
@@ -159,7 +159,7 @@ static int rows_write(const struct p2l_books *books, struct p2l_state *state, un
         value[1] = 1;
         for (int k = 0; k < amounts; k++)
             size += p2l_write_uint(value + size, row->amounts[k]);
-        if (row->value.data == NULL)
+        if (row->value.data == nullptr)
             status = p2l_state_put(state, table, row->key, value, size);
         else
             changes[count++] = (struct p2l_change){row->key, value, size};
@@ -173,7 +173,7 @@ int p2l_books_write(const struct p2l_books *books, struct p2l_state *state)
     size_t count = books->count;
     struct p2l_change *changes = p2l_allocate(count * sizeof *changes + 1);
     uint8_t (*values)[VALUE_MAX] = p2l_allocate(count * sizeof *values + 1);
-    int status = changes != NULL && values != NULL ? P2L_OK : P2L_NO_MEMORY;
+    int status = changes != nullptr && values != nullptr ? P2L_OK : P2L_NO_MEMORY;
 
     for (size_t i = 0; i < sizeof TABLES / sizeof *TABLES && status == P2L_OK; i++)
         if (books->counts[TABLES[i]] > 0)
@@ -208,11 +208,11 @@ int p2l_memory_reserve(struct p2l_memory *memory, size_t more)
     while (capacity < memory->count + more)
         capacity *= 2;
     fresh = p2l_reallocate(memory->rows, capacity * sizeof *memory->rows);
-    if (fresh == NULL)
+    if (fresh == nullptr)
         return 0;
     memory->rows = fresh;
     fresh = p2l_allocate(2 * capacity * sizeof *memory->slots);
-    if (fresh == NULL)
+    if (fresh == nullptr)
         return 0;
     free(memory->slots);
     memory->slots = fresh;
@@ -272,7 +272,7 @@ int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state)
     if (memory->count == 0)
         return P2L_OK;
     rows = p2l_allocate(memory->count * sizeof *rows);
-    if (rows == NULL)
+    if (rows == nullptr)
         return P2L_NO_MEMORY;
     for (size_t i = 0; i < memory->count; i++) {
         const struct p2l_remembered *row = &memory->rows[i];

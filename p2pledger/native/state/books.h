@@ -72,7 +72,7 @@ uint32_t p2l_books_row(struct p2l_books *books, unsigned table, const uint8_t *a
 /* The same of a table without controllers, with its value in the tree. */
 uint32_t p2l_books_find(struct p2l_books *books, const struct p2l_state *state, unsigned table, const uint8_t *asset,
                         const uint8_t *account);
-/* The row with its amounts; NULL if it is not for this path. */
+/* The row with its amounts; nullptr if it is not for this path. */
 struct p2l_books_row *p2l_books_read(struct p2l_books *books, uint32_t number);
 /* Room for the notes of one transaction, one for each change of a row. */
 int p2l_books_reserve_notes(struct p2l_books *books, size_t count);
@@ -120,7 +120,7 @@ static inline int p2l_has_prefix(const struct p2l_state *state, unsigned table, 
 {
     struct p2l_cursor cursor;
     struct p2l_span key, row;
-    p2l_cursor_open(&cursor, state, table, prefix, size, NULL);
+    p2l_cursor_open(&cursor, state, table, prefix, size, nullptr);
     return p2l_cursor_next(&cursor, &key, &row);
 }
 

@@ -30,10 +30,10 @@ size_t p2l_chunk_room(const struct p2l_state *state, unsigned table, const uint8
     struct p2l_span key, value;
     uint64_t rows, bytes;
     size_t first;
-    p2l_cursor_open(&cursor, state, table, NULL, 0, after);
+    p2l_cursor_open(&cursor, state, table, nullptr, 0, after);
     if (!p2l_cursor_next(&cursor, &key, &value))
         return 0;
-    p2l_state_size(state, table, NULL, 0, &rows, &bytes);
+    p2l_state_size(state, table, nullptr, 0, &rows, &bytes);
     bytes += (rows + 1) * P2L_CHUNK_OVERHEAD;
     first = key.size + value.size + 2 * P2L_CHUNK_OVERHEAD;
     return first > limit ? first : bytes < limit ? (size_t)bytes : limit;
@@ -48,7 +48,7 @@ struct p2l_span p2l_chunk_write(const struct p2l_state *state, unsigned table, c
     size_t count = 0, counted = P2L_CHUNK_OVERHEAD;
     int width;
 
-    p2l_cursor_open(&cursor, state, table, NULL, 0, after);
+    p2l_cursor_open(&cursor, state, table, nullptr, 0, after);
     while (p2l_cursor_next(&cursor, &key, &value)) {
         counted += key.size + value.size + P2L_CHUNK_OVERHEAD;
         if (counted > room)
@@ -89,7 +89,7 @@ int p2l_chunk_add(struct p2l_state *state, struct p2l_span chunk, int keeps_rows
         if (!p2l_read_fields(&reader, 2) || !p2l_read_bytes(&reader, width, &key) ||
             !p2l_read_binary(&reader, 0, P2L_VALUE_SIZE_MAX, &value))
             return P2L_MALFORMED;
-        if (last != NULL && memcmp(key, last, width) <= 0)
+        if (last != nullptr && memcmp(key, last, width) <= 0)
             return P2L_UNSORTED;
         if (p2l_state_put(state, table, key, value, (size_t)(chunk.data + reader.position - value)) != P2L_OK)
             return P2L_NO_MEMORY;

@@ -11,12 +11,12 @@
 enum { PAIRS_MAX = 1024, PAIRS_ABREAST = 24 };
 
 struct pair {
-    const struct p2l_node *old, *new; /* NULL for an empty table */
+    const struct p2l_node *old, *new; /* nullptr for an empty table */
 };
 
 static int can_split(struct pair pair)
 {
-    return pair.old != NULL && pair.new != NULL && pair.old->mark == pair.new->mark && !is_leaf(pair.old) &&
+    return pair.old != nullptr && pair.new != nullptr && pair.old->mark == pair.new->mark && !is_leaf(pair.old) &&
            !fork_is_cold(pair.old) && !fork_is_cold(pair.new) &&
            !(pair.old->hashed && pair.new->hashed && memcmp(kept_hash(pair.old), kept_hash(pair.new), 32) == 0);
 }
@@ -24,7 +24,7 @@ static int can_split(struct pair pair)
 static void open_subtree(struct p2l_cursor *cursor, const struct p2l_node *top)
 {
     cursor->waiting[0] = top;
-    cursor->depth = top != NULL;
+    cursor->depth = top != nullptr;
     cursor->misses = 0;
 }
 

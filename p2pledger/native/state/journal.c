@@ -22,7 +22,7 @@ static int add_note(struct p2l_journal *journal, const struct note *note, const 
     if (size > journal->capacity) {
         size_t capacity = 2 * size > 4096 ? 2 * size : 4096;
         void *memory = p2l_reallocate(journal->notes, capacity);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         journal->notes = memory;
         journal->capacity = capacity;
@@ -37,7 +37,7 @@ static int add_note(struct p2l_journal *journal, const struct note *note, const 
 static int note_row(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_path *path)
 {
     struct note note = {.table = table};
-    struct p2l_span value = {NULL, 0};
+    struct p2l_span value = {nullptr, 0};
     note.was_there = p2l_state_locate(journal->state, table, key, path, &value);
     note.size = value.size;
     memcpy(note.key, key, p2l_state_width(journal->state, table));
@@ -55,12 +55,12 @@ static int note_opening(struct p2l_journal *journal, const uint8_t id[32])
 static int tell(struct p2l_journal *journal, unsigned table, const uint8_t *key)
 {
     struct p2l_written *written = journal->written;
-    if (written == NULL || (table != INSTRUCTIONS && table != OFFERS))
+    if (written == nullptr || (table != INSTRUCTIONS && table != OFFERS))
         return 1;
     if (written->size + P2L_WRITTEN > written->capacity) {
         size_t capacity = written->capacity > 0 ? 2 * written->capacity : 64 * P2L_WRITTEN;
         void *memory = p2l_reallocate(written->rows, capacity);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         written->rows = memory;
         written->capacity = capacity;
@@ -74,7 +74,7 @@ static int tell(struct p2l_journal *journal, unsigned table, const uint8_t *key)
 
 static int note_cached(struct p2l_journal *journal, unsigned table, const uint8_t *key, struct p2l_span old)
 {
-    struct note note = {.size = old.size, .table = table, .was_there = old.data != NULL, .is_cached = 1};
+    struct note note = {.size = old.size, .table = table, .was_there = old.data != nullptr, .is_cached = 1};
     memcpy(note.key, key, p2l_state_width(journal->state, table));
     return add_note(journal, &note, old.data);
 }
@@ -122,7 +122,7 @@ int p2l_journal_delete(struct p2l_journal *journal, unsigned table, const uint8_
 {
     uint8_t open_key[64];
     int is_open_row;
-    if (!begin_write(journal, table, key, (struct p2l_span){NULL, 0}, &is_open_row))
+    if (!begin_write(journal, table, key, (struct p2l_span){nullptr, 0}, &is_open_row))
         return journal->status == P2L_OK;
     if (is_open_row) {
         p2l_open_key(key, open_key);
@@ -134,13 +134,13 @@ int p2l_journal_delete(struct p2l_journal *journal, unsigned table, const uint8_
 void p2l_journal_keep(struct p2l_journal *journal)
 {
     journal->size = 0;
-    if (journal->written != NULL)
+    if (journal->written != nullptr)
         journal->written_before = journal->written->size;
 }
 
 void p2l_journal_take_back(struct p2l_journal *journal)
 {
-    if (journal->written != NULL)
+    if (journal->written != nullptr)
         journal->written->size = journal->written_before;
     while (journal->size > 0 && journal->status == P2L_OK) {
         struct note note;

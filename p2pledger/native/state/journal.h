@@ -12,7 +12,7 @@ struct p2l_journal {
     struct p2l_state *state;
     uint8_t *notes;
     size_t size, capacity;
-    struct p2l_written *written; /* who wrote which instruction or offer is told here; NULL if nobody asks */
+    struct p2l_written *written; /* who wrote which instruction or offer is told here; nullptr if nobody asks */
     size_t written_before;       /* its size when the transaction at hand began */
     uint32_t transaction;
     int status; /* P2L_NO_MEMORY from the first write on that failed: the state is of no use then */

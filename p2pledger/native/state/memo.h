@@ -24,7 +24,7 @@ struct p2l_resolved_account {
     uint8_t id[32];
     uint8_t has_flags, has_owner, has_customer; /* which of the next three are resolved */
     uint64_t flags;
-    const uint8_t *owner, *customer; /* NULL if there is none */
+    const uint8_t *owner, *customer; /* nullptr if there is none */
 };
 
 struct p2l_memo {
@@ -39,10 +39,10 @@ struct p2l_memo {
     struct p2l_trade_record record;
 };
 
-/* Tables with shorter or longer keys are left out. The memo must be taken back, with NULL, before the call into the core ends:
+/* Tables with shorter or longer keys are left out. The memo must be taken back, with nullptr, before the call into the core ends:
  * pages may be evicted then. */
 void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_t tables);
-/* The memo's entry for an account, which is blank if it is new; NULL without a memo. The next call may reuse the entry. */
+/* The memo's entry for an account, which is blank if it is new; nullptr without a memo. The next call may reuse the entry. */
 struct p2l_resolved_account *p2l_memo_account(const struct p2l_state *state, const uint8_t id[32]);
 
 #endif

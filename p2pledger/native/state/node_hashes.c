@@ -5,7 +5,7 @@
 /* What is missing is found from the top down, level by level, and computed from the bottom up: large leaves as they are
  * found, then the forks of each level side by side. */
 struct gaps {
-    struct p2l_node **list; /* level by level; NULL for a leaf whose hash is there or on its way */
+    struct p2l_node **list; /* level by level; nullptr for a leaf whose hash is there or on its way */
     size_t count, capacity;
 };
 
@@ -14,7 +14,7 @@ static int gaps_add(struct gaps *gaps, struct p2l_node *node)
     if (gaps->count == gaps->capacity) {
         size_t wanted = gaps->capacity > 0 ? 2 * gaps->capacity : 256;
         struct p2l_node **memory = p2l_reallocate(gaps->list, wanted * sizeof *memory);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         gaps->list = memory;
         gaps->capacity = wanted;
@@ -35,11 +35,11 @@ void p2l_forks_hash(struct p2l_node *const *forks, size_t count, unsigned table)
         for (; i < count && some < SOME; i++) {
             struct fork *fork = as_fork(forks[i]);
             uint8_t *hashes[2];
-            if (i + AHEAD < count && forks[i + AHEAD] != NULL) {
+            if (i + AHEAD < count && forks[i + AHEAD] != nullptr) {
                 __builtin_prefetch(as_fork(forks[i + AHEAD])->child[0]);
                 __builtin_prefetch(as_fork(forks[i + AHEAD])->child[1]);
             }
-            if (fork == NULL)
+            if (fork == nullptr)
                 continue;
             for (int side = 0; side < 2; side++) {
                 const struct p2l_node *child = fork->child[side];
@@ -69,7 +69,7 @@ int p2l_gaps_fill(struct p2l_node *const *tops, size_t count, unsigned table)
 {
     enum { AHEAD = 12, MESSAGES = 256 };
     const uint8_t tag[2] = {0x02, (uint8_t)table};
-    struct gaps gaps = {NULL, 0, 0};
+    struct gaps gaps = {nullptr, 0, 0};
     struct p2l_message messages[MESSAGES];
     size_t levels[P2L_DEPTH_MAX + 3], depth = 0, leaves = 0; /* levels: where the gaps below `depth` forks begin */
     int enough = 1;
@@ -90,7 +90,7 @@ int p2l_gaps_fill(struct p2l_node *const *tops, size_t count, unsigned table)
             }
             if (is_leaf(node)) {
                 messages[leaves++] = leaf_message(node);
-                gaps.list[at] = NULL;
+                gaps.list[at] = nullptr;
                 if (leaves == MESSAGES) {
                     p2l_sha256_messages(tag, 2, messages, leaves);
                     leaves = 0;

@@ -4,7 +4,7 @@
 
 void p2l_store_settle(struct p2l_store *store, struct p2l_cache *cache)
 {
-    if (cache != NULL && store->net_bytes != 0)
+    if (cache != nullptr && store->net_bytes != 0)
         cache->memory_bytes += store->net_bytes;
     store->net_bytes = 0;
     p2l_store_empty(store);
@@ -12,7 +12,7 @@ void p2l_store_settle(struct p2l_store *store, struct p2l_cache *cache)
 
 void p2l_page_enqueue(struct p2l_page *page)
 {
-    P2L_ASSERT(page->next == NULL);
+    P2L_ASSERT(page->next == nullptr);
     page->next = &page->cache->queue;
     page->previous = page->next->previous;
     page->previous->next = page->next->previous = page;
@@ -21,20 +21,20 @@ void p2l_page_enqueue(struct p2l_page *page)
 
 void p2l_page_dequeue(struct p2l_page *page)
 {
-    P2L_ASSERT(page->next != NULL && page->next->previous == page && page->previous->next == page);
+    P2L_ASSERT(page->next != nullptr && page->next->previous == page && page->previous->next == page);
     P2L_ASSERT(page->cache->queued_bytes >= (int64_t)page->memory_bytes);
     page->previous->next = page->next;
     page->next->previous = page->previous;
-    page->next = NULL;
+    page->next = nullptr;
     page->cache->queued_bytes -= page->memory_bytes;
 }
 
 int p2l_page_attach(struct p2l_store *store, struct fork *top, struct p2l_page fields)
 {
     struct p2l_page *page = p2l_store_take(store, sizeof *page);
-    if (page == NULL)
+    if (page == nullptr)
         return 0;
-    P2L_ASSERT(top->node.hashed && page_of(&top->node) == NULL);
+    P2L_ASSERT(top->node.hashed && page_of(&top->node) == nullptr);
     P2L_ASSERT(fields.location.oldest <= fields.location.segment);
     *page = fields;
     page->below = top->below;
@@ -53,7 +53,7 @@ int p2l_page_attach(struct p2l_store *store, struct fork *top, struct p2l_page f
 static void page_free(struct p2l_store *store, struct p2l_page *page)
 {
     pthread_mutex_lock(&page->cache->queue_lock);
-    if (page->next != NULL)
+    if (page->next != nullptr)
         p2l_page_dequeue(page);
     pthread_mutex_unlock(&page->cache->queue_lock);
     p2l_log_unpin(page->cache->log, page->location.oldest);
@@ -71,7 +71,7 @@ static inline void reference_drop(struct p2l_store *store, struct p2l_node *node
         leaf_free(store, node);
         return;
     }
-    if (page_of(node) != NULL)
+    if (page_of(node) != nullptr)
         page_free(store, page_of(node));
     as_fork(node)->waiting = *waiting;
     *waiting = node;
@@ -82,19 +82,19 @@ static inline void reference_drop(struct p2l_store *store, struct p2l_node *node
 void p2l_nodes_release(struct p2l_store *store, struct p2l_node *const *nodes, size_t count)
 {
     enum { AHEAD = 8 };
-    struct fork *coming[AHEAD] = {NULL};
-    struct p2l_node *waiting = NULL;
+    struct fork *coming[AHEAD] = {nullptr};
+    struct p2l_node *waiting = nullptr;
     size_t at = 0, underway = 0;
 
-    while (count > 0 || waiting != NULL || underway > 0) {
+    while (count > 0 || waiting != nullptr || underway > 0) {
         struct fork *due = coming[at];
-        coming[at] = NULL;
-        if (waiting == NULL && count > 0) {
+        coming[at] = nullptr;
+        if (waiting == nullptr && count > 0) {
             __builtin_prefetch(nodes[count > AHEAD ? AHEAD : 0], 1);
             reference_drop(store, *nodes++, &waiting);
             count--;
         }
-        if (waiting != NULL) {
+        if (waiting != nullptr) {
             struct fork *fork = as_fork(waiting);
             waiting = fork->waiting;
             __builtin_prefetch(fork->child[0], 1);
@@ -103,10 +103,10 @@ void p2l_nodes_release(struct p2l_store *store, struct p2l_node *const *nodes, s
             underway++;
         }
         at = (at + 1) % AHEAD;
-        if (due == NULL)
+        if (due == nullptr)
             continue;
         underway--;
-        for (int side = 0; side < 2 && due->child[side] != NULL; side++)
+        for (int side = 0; side < 2 && due->child[side] != nullptr; side++)
             reference_drop(store, due->child[side], &waiting);
         p2l_store_put(store, due, sizeof *due);
     }

@@ -53,22 +53,22 @@ struct p2l_state {
     /* The tree over the tables as of the last p2l_state_hash, so that only the paths of changed tables are hashed again.
      * Node 1 is the root, node i has the children 2i and 2i + 1, and table t is leaf P2L_TABLES + t. */
     uint8_t has_summit, table_roots[P2L_TABLES][32], summit[2 * P2L_TABLES][32];
-    struct p2l_cache *cache; /* NULL if all rows stay in memory */
+    struct p2l_cache *cache; /* nullptr if all rows stay in memory */
     int64_t dirtied_bytes;   /* the memory of the rows that it and its ancestors added, and of the pages that they changed */
     struct p2l_store store;
-    struct p2l_memo *memo;            /* NULL unless its writer has lent it one */
-    struct p2l_trade_cache *trades;   /* NULL unless rows of instructions wait there (trade_cache.h) */
+    struct p2l_memo *memo;            /* nullptr unless its writer has lent it one */
+    struct p2l_trade_cache *trades;   /* nullptr unless rows of instructions wait there (trade_cache.h) */
     struct trade_chunk *trade_chunks; /* all memory of that cache, the newest first */
 };
 
 static inline void trade_cache_free(struct p2l_state *state)
 {
-    while (state->trade_chunks != NULL) {
+    while (state->trade_chunks != nullptr) {
         struct trade_chunk *chunk = state->trade_chunks;
         state->trade_chunks = chunk->previous;
         free(chunk);
     }
-    state->trades = NULL;
+    state->trades = nullptr;
 }
 
 static inline int is_leaf(const struct p2l_node *node)
@@ -121,18 +121,18 @@ static inline uint8_t *kept_hash(const struct p2l_node *node)
     return is_leaf(node) ? ((struct large_leaf *)node)->hash : as_fork(node)->hash;
 }
 
-/* The page whose top this node is, or NULL. */
+/* The page whose top this node is, or nullptr. */
 static inline struct p2l_page *page_of(const struct p2l_node *node)
 {
     uint64_t below = is_leaf(node) ? 0 : __atomic_load_n(&as_fork(node)->below, __ATOMIC_ACQUIRE);
-    return below & 1 ? (struct p2l_page *)(uintptr_t)(below - 1) : NULL;
+    return below & 1 ? (struct p2l_page *)(uintptr_t)(below - 1) : nullptr;
 }
 
 /* A load sets child[1] last. */
 static inline int fork_is_cold(const struct p2l_node *fork)
 {
     P2L_ASSERT(!is_leaf(fork));
-    return __builtin_expect(__atomic_load_n(&as_fork(fork)->child[1], __ATOMIC_ACQUIRE) == NULL, 0);
+    return __builtin_expect(__atomic_load_n(&as_fork(fork)->child[1], __ATOMIC_ACQUIRE) == nullptr, 0);
 }
 
 /* Adds the rows and bytes of a leaf, or of a fork that has its hash. */
@@ -168,8 +168,8 @@ static inline void fork_measure(struct fork *fork)
 static inline struct fork *fork_make(struct p2l_store *store, unsigned bit)
 {
     struct fork *fork = p2l_store_take(store, sizeof *fork);
-    if (fork == NULL)
-        return NULL;
+    if (fork == nullptr)
+        return nullptr;
     atomic_init(&fork->node.references, 1);
     fork->node.mark = (uint16_t)bit;
     fork->node.hashed = 0;
@@ -191,8 +191,8 @@ static inline struct p2l_node *leaf_make(struct p2l_store *store, const uint8_t 
                                          size_t size, int is_large)
 {
     struct p2l_node *leaf = p2l_store_take(store, leaf_head_size(is_large) + width + size);
-    if (leaf == NULL)
-        return NULL;
+    if (leaf == nullptr)
+        return nullptr;
     P2L_ASSERT(width > 0 && width <= P2L_KEY_WIDTH_MAX);
     P2L_ASSERT(is_large || size < LARGE);
     atomic_init(&leaf->references, 1);
@@ -214,7 +214,7 @@ static inline struct p2l_message leaf_message(struct p2l_node *leaf)
     return (struct p2l_message){leaf_key(leaf), leaf_row_size(leaf), kept_hash(leaf)};
 }
 
-/* node_hashes.c. Hashes forks whose children count as `hashed`, and with them their small leaves; NULL is skipped. */
+/* node_hashes.c. Hashes forks whose children count as `hashed`, and with them their small leaves; nullptr is skipped. */
 void p2l_forks_hash(struct p2l_node *const *forks, size_t count, unsigned table);
 /* Computes all hashes that are missing in these subtrees. 0: no memory; leaves may have got theirs. */
 int p2l_gaps_fill(struct p2l_node *const *tops, size_t count, unsigned table);

@@ -10,14 +10,14 @@
 struct p2l_cache *p2l_cache_create(struct p2l_log *log, const uint8_t widths[P2L_TABLES], int64_t limit_bytes)
 {
     struct p2l_cache *cache = calloc(1, sizeof *cache);
-    if (cache == NULL)
-        return NULL;
+    if (cache == nullptr)
+        return nullptr;
     cache->log = log;
     memcpy(cache->widths, widths, sizeof cache->widths);
     cache->limit_bytes = limit_bytes;
     cache->queue.previous = cache->queue.next = &cache->queue;
-    pthread_mutex_init(&cache->queue_lock, NULL);
-    pthread_mutex_init(&cache->writer_lock, NULL);
+    pthread_mutex_init(&cache->queue_lock, nullptr);
+    pthread_mutex_init(&cache->writer_lock, nullptr);
     return cache;
 }
 
@@ -53,7 +53,7 @@ static int page_install(struct p2l_page *page, struct fork *copy, int64_t memory
         p2l_page_enqueue(page);
         top->child[0] = copy->child[0];
         __atomic_store_n(&top->child[1], copy->child[1], __ATOMIC_RELEASE);
-        copy->child[0] = copy->child[1] = NULL;
+        copy->child[0] = copy->child[1] = nullptr;
     }
     pthread_mutex_unlock(&page->cache->queue_lock);
     return 0;
@@ -62,9 +62,9 @@ static int page_install(struct p2l_page *page, struct fork *copy, int64_t memory
 int p2l_pages_load(const struct p2l_node *const *tops, size_t count)
 {
     struct p2l_cache *cache = page_of(tops[0])->cache;
-    struct p2l_node *copies[P2L_MAX_LOADS] = {NULL};
+    struct p2l_node *copies[P2L_MAX_LOADS] = {nullptr};
     int64_t memory_bytes[P2L_MAX_LOADS];
-    struct p2l_page_buffer buffer = {NULL, 0, 0};
+    struct p2l_page_buffer buffer = {nullptr, 0, 0};
     struct p2l_store store = {.net_bytes = 0};
     int error = cache->failure;
 
@@ -76,7 +76,7 @@ int p2l_pages_load(const struct p2l_node *const *tops, size_t count)
         for (size_t i = 0; i < count && error == 0; i++) {
             const int64_t before = store.net_bytes;
             P2L_ASSERT(page_of(tops[i])->cache == cache && page_of(tops[i])->table == page_of(tops[0])->table);
-            if (copies[i] != NULL)
+            if (copies[i] != nullptr)
                 continue;
             error = page_read(page_of(tops[i]), &store, &buffer, may_wait, &copies[i]);
             memory_bytes[i] = store.net_bytes - before;
@@ -88,7 +88,7 @@ int p2l_pages_load(const struct p2l_node *const *tops, size_t count)
     for (size_t i = 0; i < count; i++) {
         if (error == 0)
             error = page_install(page_of(tops[i]), as_fork(copies[i]), memory_bytes[i]);
-        if (copies[i] != NULL)
+        if (copies[i] != nullptr)
             p2l_node_release(&store, copies[i]);
     }
     free(buffer.data);
@@ -103,7 +103,7 @@ static int has_loaded_page_below(const struct p2l_node *fork)
 {
     for (int side = 0; side < 2; side++) {
         const struct p2l_node *child = as_fork(fork)->child[side];
-        if (!is_leaf(child) && !fork_is_cold(child) && (page_of(child) != NULL || has_loaded_page_below(child)))
+        if (!is_leaf(child) && !fork_is_cold(child) && (page_of(child) != nullptr || has_loaded_page_below(child)))
             return 1;
     }
     return 0;
@@ -121,7 +121,7 @@ void p2l_cache_evict(struct p2l_cache *cache, struct p2l_page_buffer *evicted)
         struct p2l_page *page = cache->queue.next;
         struct fork *top = as_fork(page->top);
         uint8_t *room = p2l_page_buffer_reserve(evicted, sizeof top->child);
-        if (room == NULL)
+        if (room == nullptr)
             break;
         P2L_ASSERT(page != &cache->queue && !fork_is_cold(page->top));
         __builtin_prefetch(top, 1);
@@ -132,7 +132,7 @@ void p2l_cache_evict(struct p2l_cache *cache, struct p2l_page_buffer *evicted)
         }
         memcpy(room, top->child, sizeof top->child);
         evicted->size += sizeof top->child;
-        top->child[0] = top->child[1] = NULL;
+        top->child[0] = top->child[1] = nullptr;
         excess_bytes -= page->memory_bytes;
     }
     pthread_mutex_unlock(&cache->queue_lock);

@@ -32,9 +32,9 @@ static uint8_t *leaf_write(struct encoder *encoder, const struct p2l_node *leaf,
     const uint8_t *key = leaf_key(leaf), *previous = encoder->previous_key;
     const struct p2l_span value = leaf_value(leaf);
     size_t shared = 0, end = leaf_width(leaf);
-    while (previous != NULL && shared + 8 <= end && memcmp(key + shared, previous + shared, 8) == 0)
+    while (previous != nullptr && shared + 8 <= end && memcmp(key + shared, previous + shared, 8) == 0)
         shared += 8;
-    while (previous != NULL && shared < end && key[shared] == previous[shared])
+    while (previous != nullptr && shared < end && key[shared] == previous[shared])
         shared++;
     while (end >= shared + 8 && p2l_load64(key + end - 8) == 0)
         end -= 8;
@@ -66,17 +66,17 @@ static uint8_t *reference_write(struct p2l_page *fields, const struct p2l_page *
 
 static int node_write(struct encoder *encoder, const struct p2l_node *node, int is_opened)
 {
-    const struct p2l_page *page = is_opened ? NULL : page_of(node);
+    const struct p2l_page *page = is_opened ? nullptr : page_of(node);
     uint8_t *out = p2l_page_buffer_reserve(encoder->out, MAX_HEAD_BYTES + (is_leaf(node) ? leaf_row_size(node) : 0));
-    if (out == NULL)
+    if (out == nullptr)
         return 0;
     if (is_leaf(node))
         out = leaf_write(encoder, node, out);
     else
-        out = page != NULL ? reference_write(encoder->fields, page, out) : number_write(out, 4u * node->mark + KIND_FORK);
+        out = page != nullptr ? reference_write(encoder->fields, page, out) : number_write(out, 4u * node->mark + KIND_FORK);
     encoder->out->size = (size_t)(out - encoder->out->data);
     P2L_ASSERT(encoder->out->size <= encoder->out->capacity);
-    if (is_leaf(node) || page != NULL)
+    if (is_leaf(node) || page != nullptr)
         return 1;
     P2L_ASSERT(!fork_is_cold(node));
     encoder->fields->memory_bytes += sizeof(struct fork);
@@ -85,7 +85,7 @@ static int node_write(struct encoder *encoder, const struct p2l_node *node, int 
 
 int p2l_page_encode(const struct p2l_node *node, int is_opened, struct p2l_page_buffer *out, struct p2l_page *fields)
 {
-    struct encoder encoder = {out, fields, NULL};
+    struct encoder encoder = {out, fields, nullptr};
     return node_write(&encoder, node, is_opened);
 }
 
@@ -128,7 +128,7 @@ static struct p2l_node *leaf_read(struct decoder *decoder, size_t size)
     const size_t shared = (size_t)number_read(decoder, width), own = (size_t)number_read(decoder, width - shared);
     const uint8_t *bytes = bytes_read(decoder, own + size);
     if (decoder->is_malformed)
-        return NULL;
+        return nullptr;
     memcpy(decoder->key + shared, bytes, own);
     if (shared + own < width)
         memset(decoder->key + shared + own, 0, width - shared - own);
@@ -162,15 +162,15 @@ static struct p2l_node *node_read(struct decoder *decoder, unsigned min_bit)
         return leaf_read(decoder, head / 4);
     if (kind > KIND_PAGE || bit < min_bit || bit >= 8u * decoder->cache->widths[decoder->table])
         decoder->is_malformed = 1;
-    if (decoder->is_malformed || (fork = fork_make(decoder->store, bit)) == NULL)
-        return NULL;
-    fork->child[0] = fork->child[1] = NULL;
+    if (decoder->is_malformed || (fork = fork_make(decoder->store, bit)) == nullptr)
+        return nullptr;
+    fork->child[0] = fork->child[1] = nullptr;
     if (kind == KIND_PAGE ? reference_read(decoder, fork)
-                          : (fork->child[0] = node_read(decoder, bit + 1)) != NULL &&
-                                (fork->child[1] = node_read(decoder, bit + 1)) != NULL)
+                          : (fork->child[0] = node_read(decoder, bit + 1)) != nullptr &&
+                                (fork->child[1] = node_read(decoder, bit + 1)) != nullptr)
         return &fork->node;
     p2l_node_release(decoder->store, &fork->node);
-    return NULL;
+    return nullptr;
 }
 
 int p2l_page_decode(struct p2l_cache *cache, unsigned table, struct p2l_store *store, struct p2l_span *bytes,
@@ -179,5 +179,5 @@ int p2l_page_decode(struct p2l_cache *cache, unsigned table, struct p2l_store *s
     struct decoder decoder = {cache, store, *bytes, table, 0, {0}};
     *node = node_read(&decoder, 0);
     *bytes = decoder.rest;
-    return *node != NULL ? 0 : decoder.is_malformed ? EBADMSG : ENOMEM;
+    return *node != nullptr ? 0 : decoder.is_malformed ? EBADMSG : ENOMEM;
 }

@@ -39,11 +39,11 @@ struct p2l_log {
 
 uint8_t *p2l_page_buffer_reserve(struct p2l_page_buffer *buffer, size_t size)
 {
-    if (buffer->data == NULL || buffer->size + size > buffer->capacity) {
+    if (buffer->data == nullptr || buffer->size + size > buffer->capacity) {
         size_t capacity = 2 * buffer->size + size + 2048;
         uint8_t *data = realloc(buffer->data, capacity);
-        if (data == NULL)
-            return NULL;
+        if (data == nullptr)
+            return nullptr;
         buffer->data = data;
         buffer->capacity = capacity;
     }
@@ -99,9 +99,9 @@ int p2l_log_open(const char *directory, uint32_t first, uint32_t end, int is_tem
     int error = 0;
     if (strlen(directory) >= sizeof log->directory)
         return ENAMETOOLONG;
-    if ((log = calloc(1, sizeof *log)) == NULL)
+    if ((log = calloc(1, sizeof *log)) == nullptr)
         return ENOMEM;
-    pthread_rwlock_init(&log->lock, NULL);
+    pthread_rwlock_init(&log->lock, nullptr);
     strcpy(log->directory, directory);
     log->first = log->end = first;
     log->is_temporary = is_temporary;
@@ -170,7 +170,7 @@ static int page_read(struct p2l_log *log, struct p2l_location at, int may_wait, 
         (uint64_t)at.offset + at.size > segment->size + (is_in_tail ? log->tail.size : 0))
         return EBADMSG;
     page->size = 0;
-    if (p2l_page_buffer_reserve(page, at.size) == NULL)
+    if (p2l_page_buffer_reserve(page, at.size) == nullptr)
         return ENOMEM;
     page->size = at.size;
     if (is_in_tail) {
@@ -228,12 +228,12 @@ int p2l_log_append(struct p2l_log *log, const struct p2l_page_buffer *page, uint
     P2L_ASSERT(!is_full || log->tail.size == 0);
     *location = (struct p2l_location){log->end - 1, is_full ? 0 : (uint32_t)size, (uint32_t)page->size, log->end - 1};
     pthread_rwlock_wrlock(&log->lock);
-    if ((room = p2l_page_buffer_reserve(&log->tail, page->size)) != NULL) {
+    if ((room = p2l_page_buffer_reserve(&log->tail, page->size)) != nullptr) {
         memcpy(room, page->data, page->size);
         log->tail.size += page->size;
     }
     pthread_rwlock_unlock(&log->lock);
-    return room == NULL ? ENOMEM : 0;
+    return room == nullptr ? ENOMEM : 0;
 }
 
 void p2l_log_pin(struct p2l_log *log, uint32_t segment)

@@ -16,7 +16,7 @@ struct p2l_page_buffer {
     uint8_t *data;
     size_t size, capacity;
 };
-/* Makes room for more bytes, and returns where they go. NULL if there is no memory. */
+/* Makes room for more bytes, and returns where they go. nullptr if there is no memory. */
 uint8_t *p2l_page_buffer_reserve(struct p2l_page_buffer *buffer, size_t size);
 
 struct p2l_log;

@@ -39,8 +39,8 @@ static void page_write(struct writer *writer, struct p2l_node *top)
     if (writer->error != 0)
         return;
     P2L_ASSERT(!is_leaf(top) && top->hashed);
-    P2L_ASSERT(page != NULL || !fork_is_cold(top));
-    P2L_ASSERT(page == NULL || (page->top == top && page->cache == cache && page->table == writer->table));
+    P2L_ASSERT(page != nullptr || !fork_is_cold(top));
+    P2L_ASSERT(page == nullptr || (page->top == top && page->cache == cache && page->table == writer->table));
     writer->buffer.size = 0;
     fields.location.oldest = UINT32_MAX;
     if (!fork_is_cold(top))
@@ -54,7 +54,7 @@ static void page_write(struct writer *writer, struct p2l_node *top)
     if (at.oldest > fields.location.oldest)
         at.oldest = fields.location.oldest;
     fields.location = at;
-    if (page != NULL) {
+    if (page != nullptr) {
         p2l_log_relocate(cache->log, &page->location, at);
         page->level = fields.level;
     } else if (!p2l_page_attach(&writer->store, as_fork(top), fields)) {
@@ -77,7 +77,7 @@ static __attribute__((noinline)) void subtree_prefetch(const struct p2l_node *to
     for (size_t at = 0; at < count && count + 2 <= NODES_MAX; at++) {
         if (is_leaf(nodes[at]))
             __builtin_prefetch((const uint8_t *)nodes[at] + P2L_LINE);
-        else if (page_of(nodes[at]) != NULL)
+        else if (page_of(nodes[at]) != nullptr)
             __builtin_prefetch(&page_of(nodes[at])->location);
         else
             for (int side = 0; side < 2; side++)
@@ -95,7 +95,7 @@ static struct fragment subtree_write(struct writer *writer, struct p2l_node *nod
 
     if (is_leaf(node))
         return (struct fragment){(uint32_t)leaf_row_size(node) + ROW_OVERHEAD_BYTES, 0};
-    if (page_of(node) != NULL)
+    if (page_of(node) != nullptr)
         return (struct fragment){REFERENCE_BYTES, page_of(node)->level + 1u};
     P2L_ASSERT(node->hashed && !fork_is_cold(node));
     child = as_fork(node)->child;
@@ -122,13 +122,13 @@ static struct fragment subtree_write(struct writer *writer, struct p2l_node *nod
 static void subtree_evacuate(struct writer *writer, struct p2l_node *node, uint32_t segment)
 {
     const struct p2l_page *page = page_of(node);
-    if (is_leaf(node) || is_stopped(writer) || (page != NULL && page->location.oldest > segment))
+    if (is_leaf(node) || is_stopped(writer) || (page != nullptr && page->location.oldest > segment))
         return;
     if (fork_is_cold(node) && page->level > 0 && !p2l_pages_load((const struct p2l_node *[]){node}, 1))
         writer->error = writer->cache->failure;
     for (int side = 0; side < 2 && !fork_is_cold(node); side++)
         subtree_evacuate(writer, as_fork(node)->child[side], segment);
-    if (page != NULL)
+    if (page != nullptr)
         page_write(writer, node);
 }
 
@@ -137,8 +137,8 @@ static uint32_t oldest_segment(const struct p2l_state *state)
 {
     uint32_t oldest = UINT32_MAX;
     for (unsigned table = 0; table < P2L_TABLES; table++) {
-        const struct p2l_page *page = state->tops[table] == NULL ? NULL : page_of(state->tops[table]);
-        if (page != NULL && page->location.oldest < oldest)
+        const struct p2l_page *page = state->tops[table] == nullptr ? nullptr : page_of(state->tops[table]);
+        if (page != nullptr && page->location.oldest < oldest)
             oldest = page->location.oldest;
     }
     return oldest;
@@ -161,7 +161,7 @@ static void state_compact(struct writer *writer, const struct p2l_state *state, 
         if (oldest >= p2l_log_end(cache->log) - 1 || p2l_log_size_from(cache->log, oldest) <= max_log_bytes)
             break;
         for (writer->table = 0; writer->table < P2L_TABLES; writer->table++)
-            if (state->tops[writer->table] != NULL)
+            if (state->tops[writer->table] != nullptr)
                 subtree_evacuate(writer, state->tops[writer->table], oldest);
     }
     writer->limit_bytes = limit_bytes;
@@ -178,7 +178,7 @@ static int state_write(const struct p2l_state *state, int64_t limit_bytes)
     uint64_t rows = 0, bytes = 0;
 
     for (unsigned table = 0; table < P2L_TABLES; table++)
-        if (state->tops[table] != NULL)
+        if (state->tops[table] != nullptr)
             size_add(state->tops[table], &rows, &bytes);
     bytes += rows * ROW_OVERHEAD_BYTES;
     writer.segment_bytes = bytes / SEGMENTS_PER_STATE + 64 * PAGE_BYTES;
@@ -187,7 +187,7 @@ static int state_write(const struct p2l_state *state, int64_t limit_bytes)
         writer.error = p2l_log_flush(cache->log);
     for (; writer.table < P2L_TABLES && !is_stopped(&writer); writer.table++) {
         struct p2l_node *top = state->tops[writer.table];
-        if (top == NULL || is_leaf(top) || page_of(top) != NULL)
+        if (top == nullptr || is_leaf(top) || page_of(top) != nullptr)
             continue;
         subtree_write(&writer, top, 0);
         if (!is_stopped(&writer))
@@ -212,10 +212,10 @@ static int roots_encode(const struct p2l_state *state, struct p2l_page_buffer *r
 {
     struct p2l_page unused = {.level = 0};
     for (unsigned table = 0; table < P2L_TABLES; table++) {
-        if (state->tops[table] == NULL)
+        if (state->tops[table] == nullptr)
             continue;
-        P2L_ASSERT(is_leaf(state->tops[table]) || page_of(state->tops[table]) != NULL);
-        if (p2l_page_buffer_reserve(roots, 1) == NULL)
+        P2L_ASSERT(is_leaf(state->tops[table]) || page_of(state->tops[table]) != nullptr);
+        if (p2l_page_buffer_reserve(roots, 1) == nullptr)
             return ENOMEM;
         roots->data[roots->size++] = (uint8_t)table;
         if (!p2l_page_encode(state->tops[table], 0, roots, &unused))
@@ -230,14 +230,14 @@ static int roots_decode(struct p2l_cache *cache, struct p2l_span roots, int spil
     struct p2l_state *state = p2l_state_create(cache->widths);
     uint64_t bytes = 0;
     int error = 0;
-    if (state == NULL)
+    if (state == nullptr)
         return ENOMEM;
     state->cache = cache;
     state->dirtied_bytes = spills ? cache->dirtied_when_written : INT64_MIN / 2;
     while (roots.size > 0 && error == 0) {
         const unsigned table = *roots.data++;
         roots.size--;
-        if (table >= P2L_TABLES || cache->widths[table] == 0 || state->tops[table] != NULL)
+        if (table >= P2L_TABLES || cache->widths[table] == 0 || state->tops[table] != nullptr)
             error = EBADMSG;
         else if ((error = p2l_page_decode(cache, table, &state->store, &roots, &state->tops[table])) == 0)
             size_add(state->tops[table], &state->counts[table], &bytes);
@@ -284,7 +284,7 @@ int64_t p2l_pages_unwritten(const struct p2l_state *state)
 
 void p2l_pages_spill(const struct p2l_state *state)
 {
-    if (state->cache == NULL || p2l_pages_unwritten(state) <= state->cache->limit_bytes / 2)
+    if (state->cache == nullptr || p2l_pages_unwritten(state) <= state->cache->limit_bytes / 2)
         return;
     pthread_mutex_lock(&state->cache->writer_lock);
     state_write(state, INT64_MAX);

@@ -50,7 +50,7 @@ struct p2l_cache {
     size_t holders, calls, calls_begun, evictions; /* for the binding, under the interpreter's lock */
 };
 
-/* page_cache.c. The cache takes the log over, unless NULL is returned. It must outlive its states. */
+/* page_cache.c. The cache takes the log over, unless nullptr is returned. It must outlive its states. */
 struct p2l_cache *p2l_cache_create(struct p2l_log *log, const uint8_t widths[P2L_TABLES], int64_t limit_bytes);
 void p2l_cache_free(struct p2l_cache *cache);
 /* Makes pages cold if the cache is too full, and lists the nodes that this cuts off. No call may be using its states. */
@@ -64,7 +64,7 @@ int p2l_pages_open_state(struct p2l_cache *cache, struct p2l_span roots, int spi
 
 struct p2l_written_state {
     struct p2l_page_buffer roots; /* the caller frees it */
-    struct p2l_state *pin;        /* a cold copy, which keeps the pages of the roots. NULL if there is more to write */
+    struct p2l_state *pin;        /* a cold copy, which keeps the pages of the roots. nullptr if there is more to write */
     uint32_t first_segment, end_segment;
     uint64_t last_segment_bytes;
 };

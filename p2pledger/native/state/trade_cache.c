@@ -22,8 +22,8 @@ struct p2l_trade_cache {
 static void *add_chunk(struct p2l_state *state, size_t size)
 {
     struct trade_chunk *chunk = p2l_allocate(sizeof *chunk + size);
-    if (chunk == NULL)
-        return NULL;
+    if (chunk == nullptr)
+        return nullptr;
     chunk->previous = state->trade_chunks;
     state->trade_chunks = chunk;
     return chunk->words;
@@ -31,7 +31,7 @@ static void *add_chunk(struct p2l_state *state, size_t size)
 
 static struct p2l_trade_cache *require_cache(struct p2l_state *state)
 {
-    if (state->trades == NULL && (state->trades = add_chunk(state, sizeof *state->trades)) != NULL) {
+    if (state->trades == nullptr && (state->trades = add_chunk(state, sizeof *state->trades)) != nullptr) {
         memset(state->trades, 0, sizeof *state->trades);
         p2l_random((uint8_t *)state->trades->secret, sizeof state->trades->secret);
     }
@@ -43,11 +43,11 @@ void *p2l_trade_cache_allocate(struct p2l_state *state, size_t size)
     struct p2l_trade_cache *cache = require_cache(state);
     size = (size + 7) & ~(size_t)7;
     P2L_ASSERT(size <= CHUNK_BYTES);
-    if (cache == NULL)
-        return NULL;
-    if (cache->unused == NULL || size > cache->unused_size) {
-        if ((cache->unused = add_chunk(state, CHUNK_BYTES)) == NULL)
-            return NULL;
+    if (cache == nullptr)
+        return nullptr;
+    if (cache->unused == nullptr || size > cache->unused_size) {
+        if ((cache->unused = add_chunk(state, CHUNK_BYTES)) == nullptr)
+            return nullptr;
         cache->unused_size = CHUNK_BYTES;
     }
     cache->unused += size;
@@ -58,7 +58,7 @@ void *p2l_trade_cache_allocate(struct p2l_state *state, size_t size)
 int p2l_trade_cache_keep(struct p2l_state *state, struct p2l_span *span)
 {
     uint8_t *copy = p2l_trade_cache_allocate(state, span->size);
-    if (copy == NULL)
+    if (copy == nullptr)
         return P2L_NO_MEMORY;
     span->data = memcpy(copy, span->data, span->size);
     return P2L_OK;
@@ -91,7 +91,7 @@ static struct p2l_cached_instruction **find_slot(const struct p2l_trade_cache *c
 {
     const size_t mask = 2 * cache->capacity - 1;
     size_t at = (size_t)p2l_key_print(cache->secret, id, 32) & mask;
-    while (cache->slots[at] != NULL && memcmp(cache->slots[at]->id, id, 32) != 0)
+    while (cache->slots[at] != nullptr && memcmp(cache->slots[at]->id, id, 32) != 0)
         at = (at + 1) & mask;
     return &cache->slots[at];
 }
@@ -99,11 +99,11 @@ static struct p2l_cached_instruction **find_slot(const struct p2l_trade_cache *c
 static struct p2l_cached_instruction *find_entry(struct p2l_trade_cache *cache, const uint8_t id[32])
 {
     struct p2l_cached_instruction *cached;
-    if (cache == NULL || cache->count == 0)
-        return NULL;
+    if (cache == nullptr || cache->count == 0)
+        return nullptr;
     if (memcmp(cache->recent->id, id, 32) == 0)
         return cache->recent;
-    if ((cached = *find_slot(cache, id)) != NULL)
+    if ((cached = *find_slot(cache, id)) != nullptr)
         cache->recent = cached;
     return cached;
 }
@@ -111,7 +111,7 @@ static struct p2l_cached_instruction *find_entry(struct p2l_trade_cache *cache, 
 struct p2l_cached_instruction *p2l_trade_cache_find(const struct p2l_state *state, const uint8_t id[32])
 {
     struct p2l_cached_instruction *cached = find_entry(state->trades, id);
-    return cached != NULL && cached->residence == P2L_IN_CACHE ? cached : NULL;
+    return cached != nullptr && cached->residence == P2L_IN_CACHE ? cached : nullptr;
 }
 
 /* The slots stand after the entries, in the same allocation. */
@@ -120,7 +120,7 @@ static int grow(struct p2l_state *state)
     struct p2l_trade_cache *cache = state->trades;
     const size_t capacity = cache->capacity > 0 ? 4 * cache->capacity : ENTRIES_MIN;
     struct p2l_cached_instruction **entries = add_chunk(state, 3 * capacity * sizeof *entries);
-    if (entries == NULL)
+    if (entries == nullptr)
         return 0;
     if (cache->count > 0)
         memcpy(entries, cache->entries, cache->count * sizeof *entries);
@@ -136,11 +136,11 @@ int p2l_trade_cache_add(struct p2l_state *state, const uint8_t id[32], struct p2
 {
     struct p2l_trade_cache *cache = require_cache(state);
     struct p2l_cached_instruction *added;
-    if (cache == NULL)
+    if (cache == nullptr)
         return P2L_NO_MEMORY;
-    if ((*cached = find_entry(cache, id)) != NULL || cache->count == ENTRIES_MAX)
+    if ((*cached = find_entry(cache, id)) != nullptr || cache->count == ENTRIES_MAX)
         return P2L_OK;
-    if ((cache->count == cache->capacity && !grow(state)) || (added = p2l_trade_cache_allocate(state, sizeof *added)) == NULL)
+    if ((cache->count == cache->capacity && !grow(state)) || (added = p2l_trade_cache_allocate(state, sizeof *added)) == nullptr)
         return P2L_NO_MEMORY;
     memcpy(added->id, id, 32);
     added->residence = P2L_NOT_WRITTEN;
@@ -150,7 +150,7 @@ int p2l_trade_cache_add(struct p2l_state *state, const uint8_t id[32], struct p2
 
 struct p2l_cached_instruction *p2l_trade_cache_at(const struct p2l_state *state, size_t index)
 {
-    return state->trades != NULL && index < state->trades->count ? state->trades->entries[index] : NULL;
+    return state->trades != nullptr && index < state->trades->count ? state->trades->entries[index] : nullptr;
 }
 
 /* Rows ---------------------------------------------------------------------------------------------------------- */
@@ -170,14 +170,14 @@ int p2l_cached_can_write(const struct p2l_cached_instruction *cached, unsigned t
     const struct p2l_member *member = &cached->member;
     size_t at;
     if (table == INSTRUCTIONS)
-        return cached->number != 0 && value.data != NULL && value.size <= P2L_MEMBER_ROW_MAX;
-    if (value.data != NULL && !p2l_is_piece(value))
+        return cached->number != 0 && value.data != nullptr && value.size <= P2L_MEMBER_ROW_MAX;
+    if (value.data != nullptr && !p2l_is_piece(value))
         return 0;
     if (table == AFFIRMATIONS)
-        return value.data == NULL || member->affirmation_count < P2L_MEMBER_AFFIRMATIONS_MAX ||
+        return value.data == nullptr || member->affirmation_count < P2L_MEMBER_AFFIRMATIONS_MAX ||
                find_affirmation(member, key + 32, &at);
     at = p2l_load32(key + 32); /* Legs are numbered without a gap. */
-    return value.data != NULL ? at <= member->leg_count && at < P2L_MEMBER_LEGS_MAX
+    return value.data != nullptr ? at <= member->leg_count && at < P2L_MEMBER_LEGS_MAX
                               : at >= member->leg_count || at == member->leg_count - 1;
 }
 
@@ -186,7 +186,7 @@ static void write_leg(struct p2l_member *member, size_t at, struct p2l_span valu
     const int is_there = at < member->leg_count;
     if (is_there)
         *old = member->legs[at];
-    if (value.data == NULL) {
+    if (value.data == nullptr) {
         member->leg_count -= (size_t)is_there;
     } else {
         member->legs[at] = value;
@@ -202,9 +202,9 @@ static int write_affirmation(struct p2l_state *state, struct p2l_member *member,
     if (find_affirmation(member, account, &at)) {
         *old = affirmations[at].row;
         affirmations[at].row = value;
-        if (value.data == NULL)
+        if (value.data == nullptr)
             memmove(affirmations + at, affirmations + at + 1, (--member->affirmation_count - at) * sizeof *affirmations);
-    } else if (value.data != NULL) {
+    } else if (value.data != nullptr) {
         if (keep_account(state, &account) != P2L_OK)
             return P2L_NO_MEMORY;
         memmove(affirmations + at + 1, affirmations + at, (member->affirmation_count++ - at) * sizeof *affirmations);
@@ -216,8 +216,8 @@ static int write_affirmation(struct p2l_state *state, struct p2l_member *member,
 int p2l_cached_write(struct p2l_state *state, struct p2l_cached_instruction *cached, unsigned table, const uint8_t *key,
                      struct p2l_span value, struct p2l_span *old)
 {
-    *old = (struct p2l_span){NULL, 0};
-    if (value.data != NULL && p2l_trade_cache_keep(state, &value) != P2L_OK)
+    *old = (struct p2l_span){nullptr, 0};
+    if (value.data != nullptr && p2l_trade_cache_keep(state, &value) != P2L_OK)
         return P2L_NO_MEMORY;
     if (table == AFFIRMATIONS)
         return write_affirmation(state, &cached->member, key + 32, value, old);
@@ -233,14 +233,14 @@ int p2l_cached_write(struct p2l_state *state, struct p2l_cached_instruction *cac
 int p2l_cached_write_back(struct p2l_state *state, struct p2l_cached_instruction *cached)
 {
     cached->residence = P2L_IN_TREE;
-    return p2l_member_put_loose(state, &cached->member, cached->number != 0 ? cached->row : (struct p2l_span){NULL, 0});
+    return p2l_member_put_loose(state, &cached->member, cached->number != 0 ? cached->row : (struct p2l_span){nullptr, 0});
 }
 
 int p2l_trade_cache_write_back(struct p2l_state *state)
 {
     struct p2l_cached_instruction *cached;
     int status = P2L_OK;
-    for (size_t i = 0; status == P2L_OK && (cached = p2l_trade_cache_at(state, i)) != NULL; i++)
+    for (size_t i = 0; status == P2L_OK && (cached = p2l_trade_cache_at(state, i)) != nullptr; i++)
         if (cached->residence == P2L_IN_CACHE)
             status = p2l_cached_write_back(state, cached);
     trade_cache_free(state);

@@ -27,23 +27,23 @@ struct p2l_cached_instruction {
     struct p2l_member member; /* only its identifier, legs and affirmations */
 };
 
-/* NULL unless it is P2L_IN_CACHE. */
+/* nullptr unless it is P2L_IN_CACHE. */
 struct p2l_cached_instruction *p2l_trade_cache_find(const struct p2l_state *state, const uint8_t id[32]);
-/* Finds or adds an entry, which is NULL if the cache is full. P2L_OK or P2L_NO_MEMORY, like the other functions. */
+/* Finds or adds an entry, which is nullptr if the cache is full. P2L_OK or P2L_NO_MEMORY, like the other functions. */
 int p2l_trade_cache_add(struct p2l_state *state, const uint8_t id[32], struct p2l_cached_instruction **cached);
-/* The entries in the order in which they were added; NULL after the last. */
+/* The entries in the order in which they were added; nullptr after the last. */
 struct p2l_cached_instruction *p2l_trade_cache_at(const struct p2l_state *state, size_t index);
 
-/* Memory that lives as long as the cache; NULL if there is none. */
+/* Memory that lives as long as the cache; nullptr if there is none. */
 void *p2l_trade_cache_allocate(struct p2l_state *state, size_t size);
 /* Replaces a span by a copy in such memory. */
 int p2l_trade_cache_keep(struct p2l_state *state, struct p2l_span *span);
 /* The same for a member's legs and affirmations. */
 int p2l_trade_cache_keep_member(struct p2l_state *state, struct p2l_member *member);
 
-/* Whether an entry can take a write. The data of `value` is NULL for a deletion. */
+/* Whether an entry can take a write. The data of `value` is nullptr for a deletion. */
 int p2l_cached_can_write(const struct p2l_cached_instruction *cached, unsigned table, const uint8_t *key, struct p2l_span value);
-/* The data of `old` is NULL if there was no such row. */
+/* The data of `old` is nullptr if there was no such row. */
 int p2l_cached_write(struct p2l_state *state, struct p2l_cached_instruction *cached, unsigned table, const uint8_t *key,
                      struct p2l_span value, struct p2l_span *old);
 /* Moves one entry's rows into the tree. */

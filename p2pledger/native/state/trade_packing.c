@@ -17,8 +17,8 @@ struct change {
     uint8_t is_follower, id[32]; /* the order in which they are packed */
     uint8_t is_open, has_pair, pair[32];
     uint64_t number;                       /* of the record that had it; 0 if it is new */
-    struct p2l_span row;                   /* its data is NULL if it was deleted */
-    struct p2l_cached_instruction *cached; /* NULL if its rows stand in the tree */
+    struct p2l_span row;                   /* its data is nullptr if it was deleted */
+    struct p2l_cached_instruction *cached; /* nullptr if its rows stand in the tree */
     const struct p2l_member *member;       /* its legs and affirmations, once they are gathered */
 };
 
@@ -30,7 +30,7 @@ struct draft {
     size_t count;
     struct seat {
         const uint8_t *id;
-        const struct change *change; /* NULL if the member stays as it is stored */
+        const struct change *change; /* nullptr if the member stays as it is stored */
     } seats[P2L_MEMBERS_MAX];
 };
 
@@ -73,7 +73,7 @@ static int add_change(struct packing *packing, const uint8_t *id, uint64_t numbe
     if (packing->count == packing->capacity) {
         const size_t capacity = 2 * packing->capacity + 64;
         void *memory = p2l_reallocate(packing->changes, capacity * sizeof *change);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         packing->changes = memory;
         packing->capacity = capacity;
@@ -106,7 +106,7 @@ static void find_open_records(struct packing *packing, size_t first)
 static int add_stored_change(void *packing, struct p2l_span key, struct p2l_span was, struct p2l_span is)
 {
     const uint64_t number = p2l_pointer_number(was);
-    const int stays_loose = was.data != NULL && number == 0;
+    const int stays_loose = was.data != nullptr && number == 0;
     return stays_loose || p2l_pointer_number(is) != 0 || add_change(packing, key.data, number, is, 0);
 }
 
@@ -119,12 +119,12 @@ static int list_changes(struct packing *packing, const struct p2l_state *parent)
     size_t first_open;
     if (!p2l_differences_visit(parent, packing->state, INSTRUCTIONS, add_stored_change, packing))
         return 0;
-    for (size_t i = 0; (cached = p2l_trade_cache_at(packing->state, i)) != NULL; i++)
+    for (size_t i = 0; (cached = p2l_trade_cache_at(packing->state, i)) != nullptr; i++)
         if (cached->residence == P2L_IN_CACHE && cached->number != 0 && !add_change(packing, cached->id, cached->number, cached->row, 1))
             return 0;
     first_open = packing->count;
     p2l_open_key((const uint8_t[32]){0}, open_key);
-    p2l_cursor_open(&cursor, packing->state, AFFIRMATIONS, open_key, 32, NULL);
+    p2l_cursor_open(&cursor, packing->state, AFFIRMATIONS, open_key, 32, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row))
         if (!add_change(packing, key.data + 32, 0, row, 1))
             return 0;
@@ -152,9 +152,9 @@ static void prefetch_changes(const struct packing *packing, size_t first)
             records[record_count].key = p2l_trade_record_key(change->number, record_keys[record_count]);
             record_count++;
         }
-        if (change->row.data != NULL && !change->is_open)
+        if (change->row.data != nullptr && !change->is_open)
             pointers[pointer_count++].key = change->id;
-        if (change->row.data != NULL && change->cached == NULL) {
+        if (change->row.data != nullptr && change->cached == nullptr) {
             memset(loose_keys[loose_count], 0, sizeof *loose_keys);
             loose[loose_count].key = memcpy(loose_keys[loose_count], change->id, 32);
             loose_count++;
@@ -173,13 +173,13 @@ static int gather(const struct p2l_state *state, const uint8_t id[32], struct p2
     struct p2l_span key, row;
     member->id = id;
     member->leg_count = member->affirmation_count = 0;
-    p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
+    p2l_cursor_open(&cursor, state, LEGS, id, 32, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row)) {
         if (member->leg_count == P2L_MEMBER_LEGS_MAX || p2l_load32(key.data + 32) != member->leg_count || !p2l_is_piece(row))
             return 0;
         member->legs[member->leg_count++] = row;
     }
-    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
+    p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, nullptr);
     while (p2l_cursor_next(&cursor, &key, &row)) {
         if (member->affirmation_count == P2L_MEMBER_AFFIRMATIONS_MAX || !p2l_is_piece(row))
             return 0;
@@ -191,20 +191,20 @@ static int gather(const struct p2l_state *state, const uint8_t id[32], struct p2
 /* Takes an instruction's rows out of the cache or the tree, and sets its `member`. If it does not fit, they are loose. */
 static int take_rows(struct p2l_state *state, struct change *change)
 {
-    const int may_fit = change->row.data != NULL && change->row.size <= P2L_MEMBER_ROW_MAX;
+    const int may_fit = change->row.data != nullptr && change->row.size <= P2L_MEMBER_ROW_MAX;
     struct p2l_member loose, *member;
     uint8_t key[64];
     uint64_t deleted;
     int found;
-    if (change->cached != NULL && may_fit) {
+    if (change->cached != nullptr && may_fit) {
         change->cached->residence = P2L_NOT_WRITTEN;
         change->member = &change->cached->member;
         return change->is_open || p2l_trade_cache_keep(state, &change->row) == P2L_OK;
     }
-    if (change->cached != NULL && p2l_cached_write_back(state, change->cached) != P2L_OK)
+    if (change->cached != nullptr && p2l_cached_write_back(state, change->cached) != P2L_OK)
         return 0;
     if (may_fit && gather(state, change->id, &loose)) {
-        if ((change->member = member = p2l_trade_cache_allocate(state, sizeof *member)) == NULL)
+        if ((change->member = member = p2l_trade_cache_allocate(state, sizeof *member)) == nullptr)
             return 0;
         p2l_member_copy(member, &loose);
         if (p2l_trade_cache_keep_member(state, member) != P2L_OK || p2l_trade_cache_keep(state, &change->row) != P2L_OK ||
@@ -227,30 +227,30 @@ static int reserve_drafts(struct packing *packing)
     packing->slot_count = 4;
     while (packing->slot_count <= capacity)
         packing->slot_count *= 2;
-    if ((packing->drafts = p2l_allocate((capacity + packing->slot_count) * sizeof *packing->drafts)) == NULL)
+    if ((packing->drafts = p2l_allocate((capacity + packing->slot_count) * sizeof *packing->drafts)) == nullptr)
         return 0;
     packing->slots = memset(packing->drafts + capacity, 0, packing->slot_count * sizeof *packing->slots);
     return 1;
 }
 
-/* NULL without memory. A record that does not exist has no members. */
+/* nullptr without memory. A record that does not exist has no members. */
 static struct draft *load_draft(struct packing *packing, uint64_t number, int is_new)
 {
     size_t at = (size_t)(number * UINT64_C(0x9e3779b97f4a7c15) >> 32) & (packing->slot_count - 1);
     struct draft *draft;
     uint8_t key[36];
-    for (; packing->slots[at] != NULL; at = (at + 1) & (packing->slot_count - 1))
+    for (; packing->slots[at] != nullptr; at = (at + 1) & (packing->slot_count - 1))
         if (packing->slots[at]->number == number)
             return packing->slots[at];
-    if ((draft = p2l_trade_cache_allocate(packing->state, sizeof *draft)) == NULL)
-        return NULL;
+    if ((draft = p2l_trade_cache_allocate(packing->state, sizeof *draft)) == nullptr)
+        return nullptr;
     draft->number = number;
     draft->is_changed = 0;
     draft->count = 0;
     if (!is_new && p2l_state_get(packing->state, LEGS, p2l_trade_record_key(number, key), &draft->stored)) {
         p2l_trade_record_read(draft->stored, &packing->record);
         for (; draft->count < packing->record.count; draft->count++)
-            draft->seats[draft->count] = (struct seat){packing->record.members[draft->count].id, NULL};
+            draft->seats[draft->count] = (struct seat){packing->record.members[draft->count].id, nullptr};
     }
     return packing->drafts[packing->draft_count++] = packing->slots[at] = draft;
 }
@@ -288,7 +288,7 @@ static int write_draft(struct packing *packing, const struct draft *draft)
     packing->writer.size = 0;
     for (const struct seat *seat = draft->seats; seat < draft->seats + draft->count; seat++) {
         const struct p2l_member *stored;
-        if (seat->change != NULL) {
+        if (seat->change != nullptr) {
             p2l_record_writer_add(&packing->writer, seat->change->member, seat->change->row);
             continue;
         }
@@ -316,31 +316,31 @@ static uint64_t find_pairs_record(struct packing *packing, const struct change *
 {
     struct p2l_span pointer;
     uint64_t number;
-    if (!change->has_pair || (own != NULL && !change->is_follower) ||
+    if (!change->has_pair || (own != nullptr && !change->is_follower) ||
         !p2l_state_get(packing->state, INSTRUCTIONS, change->pair, &pointer))
         return 0;
     number = p2l_pointer_number(pointer);
-    return number == change->number || (own != NULL && has_stored_row(packing, own, change)) ? 0 : number;
+    return number == change->number || (own != nullptr && has_stored_row(packing, own, change)) ? 0 : number;
 }
 
 static int place_instruction(struct packing *packing, struct change *change)
 {
-    struct draft *own = NULL, *chosen = NULL;
+    struct draft *own = nullptr, *chosen = nullptr;
     uint8_t pointer[2 + 9] = {0x92, 0};
     uint64_t number;
-    if (change->number != 0 && (own = load_draft(packing, change->number, 0)) == NULL)
+    if (change->number != 0 && (own = load_draft(packing, change->number, 0)) == nullptr)
         return 0;
-    if (own != NULL && !leave_draft(own, change->id))
-        own = NULL;
+    if (own != nullptr && !leave_draft(own, change->id))
+        own = nullptr;
     if (!take_rows(packing->state, change))
         return 0;
-    if (change->member == NULL)
+    if (change->member == nullptr)
         return 1;
-    if ((number = find_pairs_record(packing, change, own)) != 0 && (chosen = load_draft(packing, number, 0)) == NULL)
+    if ((number = find_pairs_record(packing, change, own)) != 0 && (chosen = load_draft(packing, number, 0)) == nullptr)
         return 0;
-    if (chosen == NULL || chosen->count == 0 || chosen->count == P2L_MEMBERS_MAX)
-        chosen = own != NULL ? own : load_draft(packing, ++packing->last_number, 1);
-    if (chosen == NULL)
+    if (chosen == nullptr || chosen->count == 0 || chosen->count == P2L_MEMBERS_MAX)
+        chosen = own != nullptr ? own : load_draft(packing, ++packing->last_number, 1);
+    if (chosen == nullptr)
         return 0;
     join_draft(chosen, change);
     return (change->is_open && chosen->number == change->number) ||
@@ -357,7 +357,7 @@ static int pack_changes(struct packing *packing)
             prefetch_changes(packing, i);
         is_done = place_instruction(packing, &packing->changes[i]);
     }
-    p2l_state_lend_memo(packing->state, NULL, 0);
+    p2l_state_lend_memo(packing->state, nullptr, 0);
     for (size_t i = 0; is_done && i < packing->draft_count; i++)
         is_done = !packing->drafts[i]->is_changed || write_draft(packing, packing->drafts[i]);
     return is_done;
@@ -370,13 +370,13 @@ int p2l_trades_pack(struct p2l_state *state, const struct p2l_state *parent)
     int is_done;
     if (!p2l_has_trade_tables(state) || !p2l_has_trade_tables(parent) ||
         !(p2l_state_differs(parent, state, INSTRUCTIONS) || p2l_state_count(state, AFFIRMATIONS) > 0 ||
-          p2l_trade_cache_at(state, 0) != NULL))
+          p2l_trade_cache_at(state, 0) != nullptr))
         return P2L_OK;
-    if ((packing = p2l_allocate(sizeof *packing)) == NULL)
+    if ((packing = p2l_allocate(sizeof *packing)) == nullptr)
         return P2L_NO_MEMORY;
     packing->state = state;
-    packing->changes = NULL;
-    packing->drafts = NULL;
+    packing->changes = nullptr;
+    packing->drafts = nullptr;
     packing->count = packing->capacity = packing->draft_count = 0;
     packing->last_number = last_before = p2l_last_trade_number(state);
     is_done = list_changes(packing, parent) && (packing->count == 0 || pack_changes(packing)) &&

@@ -10,7 +10,7 @@ static const uint8_t LAST_NUMBER_KEY[81] = {LAST_TRADE_NUMBER};
 
 /* A piece is its size and its bytes, or COPY plus its size and the offset of equal earlier bytes. */
 enum { PIECE_MAX = P2L_PIECE_MAX, COPY = 0x80, COPIED_MIN = 4 };
-_Static_assert(P2L_MEMBERS_MAX * P2L_MEMBER_MAX <= UINT16_MAX, "an offset has two bytes");
+static_assert(P2L_MEMBERS_MAX * P2L_MEMBER_MAX <= UINT16_MAX, "an offset has two bytes");
 
 /* Keys ---------------------------------------------------------------------------------------------------------- */
 
@@ -156,7 +156,7 @@ const struct p2l_member *p2l_trade_record_member(const struct p2l_trade_record *
     for (size_t i = 0; i < record->count; i++)
         if (memcmp(record->members[i].id, id, 32) == 0)
             return &record->members[i];
-    return NULL;
+    return nullptr;
 }
 
 void p2l_member_copy(struct p2l_member *copy, const struct p2l_member *member)
@@ -171,22 +171,22 @@ void p2l_member_copy(struct p2l_member *copy, const struct p2l_member *member)
 int p2l_pointer_follow(const struct p2l_state *state, struct p2l_span row, const uint8_t id[32], struct p2l_member *member)
 {
     struct p2l_memo *memo = state->memo;
-    struct p2l_trade_record own, *record = memo != NULL ? &memo->record : &own;
+    struct p2l_trade_record own, *record = memo != nullptr ? &memo->record : &own;
     const struct p2l_member *found;
     const uint64_t number = p2l_pointer_number(row);
     uint8_t key[36];
     if (number == 0)
         return 0;
-    if (memo == NULL || memo->record_number != number) {
+    if (memo == nullptr || memo->record_number != number) {
         if (!p2l_state_get(state, LEGS, p2l_trade_record_key(number, key), &row))
             return 0;
         p2l_trade_record_read(row, record);
-        if (memo != NULL)
+        if (memo != nullptr)
             memo->record_number = number;
     }
-    if ((found = p2l_trade_record_member(record, id)) != NULL)
+    if ((found = p2l_trade_record_member(record, id)) != nullptr)
         p2l_member_copy(member, found);
-    return found != NULL;
+    return found != nullptr;
 }
 
 struct p2l_span p2l_member_row(const struct p2l_member *member, uint8_t buffer[P2L_MEMBER_ROW_MAX])
@@ -222,7 +222,7 @@ int p2l_member_put_loose(struct p2l_state *state, const struct p2l_member *membe
                 return P2L_NO_MEMORY;
         }
     p2l_open_key(member->id, key);
-    return row.data != NULL ? p2l_state_put(state, AFFIRMATIONS, key, row.data, row.size) : P2L_OK;
+    return row.data != nullptr ? p2l_state_put(state, AFFIRMATIONS, key, row.data, row.size) : P2L_OK;
 }
 
 typedef uint8_t sixteen_bytes __attribute__((vector_size(16)));
@@ -255,7 +255,7 @@ static const uint8_t *find_piece(const uint8_t *body, size_t body_size, const ui
                 rest ^= UINT64_C(0xff) << (56 - zeros);
             }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void write_byte(struct p2l_record_writer *writer, size_t byte)
@@ -266,8 +266,8 @@ static void write_byte(struct p2l_record_writer *writer, size_t byte)
 static void write_piece(struct p2l_record_writer *writer, const uint8_t *piece, size_t size)
 {
     uint8_t *body = writer->bytes + P2L_RECORD_HEAD_MAX;
-    const uint8_t *earlier = size >= COPIED_MIN ? find_piece(body, writer->size, piece, size) : NULL;
-    if (earlier != NULL) {
+    const uint8_t *earlier = size >= COPIED_MIN ? find_piece(body, writer->size, piece, size) : nullptr;
+    if (earlier != nullptr) {
         write_byte(writer, COPY | size);
         write_byte(writer, (size_t)(earlier - body) >> 8);
         write_byte(writer, (size_t)(earlier - body));
@@ -299,7 +299,7 @@ void p2l_record_writer_add(struct p2l_record_writer *writer, const struct p2l_me
     }
     while (at + 34 <= row.size) {
         const uint8_t *head = memchr(row.data + at, 0xc4, row.size - 33 - at);
-        if (head == NULL)
+        if (head == nullptr)
             break;
         at = (size_t)(head - row.data) + 1;
         if (head[1] == 32) {

@@ -40,7 +40,7 @@ struct p2l_trade_record {
 
 /* A missing or malformed record has no members. */
 void p2l_trade_record_read(struct p2l_span row, struct p2l_trade_record *record);
-/* NULL if the record has no such member. */
+/* nullptr if the record has no such member. */
 const struct p2l_member *p2l_trade_record_member(const struct p2l_trade_record *record, const uint8_t id[32]);
 /* Like an assignment, but it leaves out the unused legs and affirmations. */
 void p2l_member_copy(struct p2l_member *copy, const struct p2l_member *member);
@@ -53,7 +53,7 @@ static inline size_t p2l_member_count_rows(const struct p2l_member *member, unsi
     return table == LEGS ? member->leg_count : member->affirmation_count;
 }
 struct p2l_span p2l_member_row_at(const struct p2l_member *member, unsigned table, size_t index, uint8_t key[64]);
-/* Writes these rows into the tree, and `row` under the open key unless its data is NULL. P2L_OK or P2L_NO_MEMORY. */
+/* Writes these rows into the tree, and `row` under the open key unless its data is nullptr. P2L_OK or P2L_NO_MEMORY. */
 int p2l_member_put_loose(struct p2l_state *state, const struct p2l_member *member, struct p2l_span row);
 
 /* Whether a record can hold this leg or affirmation. */

@@ -31,13 +31,13 @@ static int find_in_record(const struct p2l_state *state, const uint8_t id[32], s
 
 int p2l_member_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *member)
 {
-    return p2l_trade_cache_find(state, id) == NULL && find_in_record(state, id, member);
+    return p2l_trade_cache_find(state, id) == nullptr && find_in_record(state, id, member);
 }
 
 const struct p2l_member *p2l_trade_rows_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *buffer)
 {
     const struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, id);
-    return cached != NULL ? &cached->member : find_in_record(state, id, buffer) ? buffer : NULL;
+    return cached != nullptr ? &cached->member : find_in_record(state, id, buffer) ? buffer : nullptr;
 }
 
 /* A pointer that leads nowhere is returned as it is. No rule can read it, so the node stops at a broken state. */
@@ -49,7 +49,7 @@ static struct p2l_span instruction_row(const struct p2l_state *state, const uint
     struct p2l_span row;
     if (p2l_pointer_number(stored) == 0)
         return stored;
-    if ((cached = p2l_trade_cache_find(state, id)) != NULL)
+    if ((cached = p2l_trade_cache_find(state, id)) != nullptr)
         return cached->row;
     if (get_open_row(state, id, &row))
         return row;
@@ -83,20 +83,20 @@ int p2l_trade_row_get(const struct p2l_state *state, unsigned table, const uint8
     }
     if (p2l_reserved_prefix_size(table, key) > 0)
         return 0;
-    if ((cached = p2l_trade_cache_find(state, key)) != NULL)
+    if ((cached = p2l_trade_cache_find(state, key)) != nullptr)
         return get_member_row(&cached->member, table, key, value);
     return p2l_state_get(state, table, key, value) || (find_in_record(state, key, &member) && get_member_row(&member, table, key, value));
 }
 
 /* Writes -------------------------------------------------------------------------------------------------------- */
 
-/* Opens a member, in the cache unless `cached` is NULL. */
+/* Opens a member, in the cache unless `cached` is nullptr. */
 static int open_member(struct p2l_state *state, const struct p2l_member *member, uint64_t number,
                        struct p2l_cached_instruction *cached)
 {
     uint8_t buffer[P2L_MEMBER_ROW_MAX];
     const struct p2l_span row = p2l_member_row(member, buffer);
-    if (cached == NULL)
+    if (cached == nullptr)
         return p2l_member_put_loose(state, member, row);
     cached->residence = P2L_IN_CACHE;
     cached->number = number;
@@ -119,22 +119,22 @@ static int open_instruction(struct p2l_state *state, unsigned table, const uint8
         return P2L_OK;
     if (p2l_trade_cache_add(state, id, &entry) != P2L_OK)
         return P2L_NO_MEMORY;
-    if (entry != NULL && entry->residence == P2L_IN_TREE)
-        entry = NULL;
+    if (entry != nullptr && entry->residence == P2L_IN_TREE)
+        entry = nullptr;
     if (number != 0 && get_open_row(state, id, &row)) {
         write->is_open_row = table == INSTRUCTIONS;
     } else if (number != 0 && p2l_pointer_follow(state, stored, id, &member)) {
         write->has_opened = 1;
         write->is_open_row = table == INSTRUCTIONS;
         return open_member(state, &member, number, *cached = entry);
-    } else if (number == 0 && entry != NULL && !p2l_has_prefix(state, LEGS, id, 32) && !p2l_has_prefix(state, AFFIRMATIONS, id, 32)) {
+    } else if (number == 0 && entry != nullptr && !p2l_has_prefix(state, LEGS, id, 32) && !p2l_has_prefix(state, AFFIRMATIONS, id, 32)) {
         entry->residence = P2L_IN_CACHE;
         entry->number = entry->member.leg_count = entry->member.affirmation_count = 0;
         entry->member.id = entry->id;
         *cached = entry;
         return P2L_OK;
     }
-    if (entry != NULL)
+    if (entry != nullptr)
         entry->residence = P2L_IN_TREE;
     return P2L_OK;
 }
@@ -144,9 +144,9 @@ int p2l_trade_write_begin(struct p2l_state *state, unsigned table, const uint8_t
 {
     struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, key);
     write->has_opened = write->is_done = write->is_open_row = 0;
-    if (cached == NULL && open_instruction(state, table, key, &cached, write) != P2L_OK)
+    if (cached == nullptr && open_instruction(state, table, key, &cached, write) != P2L_OK)
         return P2L_NO_MEMORY;
-    if (cached == NULL || (table == INSTRUCTIONS && cached->number == 0))
+    if (cached == nullptr || (table == INSTRUCTIONS && cached->number == 0))
         return P2L_OK;
     write->is_open_row = table == INSTRUCTIONS;
     write->is_done = p2l_cached_can_write(cached, table, key, value);
@@ -170,10 +170,10 @@ int p2l_trade_row_delete(struct p2l_state *state, unsigned table, const uint8_t 
 {
     struct p2l_trade_write write;
     uint8_t open_key[64];
-    if (p2l_trade_write_begin(state, table, key, (struct p2l_span){NULL, 0}, &write) != P2L_OK)
+    if (p2l_trade_write_begin(state, table, key, (struct p2l_span){nullptr, 0}, &write) != P2L_OK)
         return P2L_NO_MEMORY;
     if (write.is_done) {
-        *found = write.old.data != NULL;
+        *found = write.old.data != nullptr;
         return P2L_OK;
     }
     p2l_open_key(key, open_key);
@@ -188,7 +188,7 @@ int p2l_trade_rows_close(struct p2l_state *state, const uint8_t id[32])
     uint8_t open_key[64];
     uint64_t count;
     int found;
-    if (cached != NULL) {
+    if (cached != nullptr) {
         cached->residence = P2L_NOT_WRITTEN;
         return P2L_OK;
     }
@@ -204,9 +204,9 @@ int p2l_trade_legs_delete(struct p2l_state *state, const uint8_t id[32])
     struct p2l_cached_instruction *cached = p2l_trade_cache_find(state, id);
     struct p2l_trade_write write;
     uint64_t count;
-    if (cached == NULL && open_instruction(state, LEGS, id, &cached, &write) != P2L_OK)
+    if (cached == nullptr && open_instruction(state, LEGS, id, &cached, &write) != P2L_OK)
         return P2L_NO_MEMORY;
-    if (cached == NULL)
+    if (cached == nullptr)
         return p2l_state_delete_prefix(state, LEGS, id, 32, &count);
     cached->member.leg_count = 0;
     return P2L_OK;
@@ -231,23 +231,23 @@ static void advance_loose(struct p2l_trade_cursor *cursor)
         memcpy(last, cursor->loose_key.data, reserved);
         p2l_cursor_open(&cursor->loose, cursor->state, cursor->table, cursor->prefix, cursor->prefix_size, last);
     }
-    cursor->loose_key.data = NULL;
+    cursor->loose_key.data = nullptr;
 }
 
 static void advance_instructions(struct p2l_trade_cursor *cursor)
 {
     if (!p2l_cursor_next(&cursor->instructions, &cursor->id, &cursor->pointer))
-        cursor->id.data = NULL;
+        cursor->id.data = nullptr;
 }
 
-/* The identifier before this one; NULL if there is none. */
+/* The identifier before this one; nullptr if there is none. */
 static const uint8_t *previous_id(const uint8_t id[32], uint8_t previous[32])
 {
     memcpy(previous, id, 32);
     for (int at = 31; at >= 0; at--)
         if (previous[at]-- != 0)
             return previous;
-    return NULL;
+    return nullptr;
 }
 
 void p2l_trade_cursor_open(struct p2l_trade_cursor *cursor, const struct p2l_state *state, unsigned table,
@@ -261,22 +261,22 @@ void p2l_trade_cursor_open(struct p2l_trade_cursor *cursor, const struct p2l_sta
         p2l_cursor_open(&cursor->loose, state, table, prefix, prefix_size, after);
         return;
     }
-    P2L_ASSERT(prefix_size >= 32 || p2l_trade_cache_at(state, 0) == NULL);
+    P2L_ASSERT(prefix_size >= 32 || p2l_trade_cache_at(state, 0) == nullptr);
     if ((cursor->prefix_size = prefix_size) > 0)
         memcpy(cursor->prefix, prefix, prefix_size);
-    if ((cursor->has_after = after != NULL))
+    if ((cursor->has_after = after != nullptr))
         memcpy(cursor->after, after, p2l_state_width(state, table));
     cursor->next = cursor->count = 0;
-    if (prefix_size >= 32 && (cached = p2l_trade_cache_find(state, prefix)) != NULL) {
+    if (prefix_size >= 32 && (cached = p2l_trade_cache_find(state, prefix)) != nullptr) {
         cursor->member = &cached->member;
         cursor->count = p2l_member_count_rows(cursor->member, table);
-        cursor->id.data = cursor->loose_key.data = NULL;
+        cursor->id.data = cursor->loose_key.data = nullptr;
         return;
     }
     cursor->member = &cursor->stored;
     p2l_cursor_open(&cursor->loose, state, table, prefix, prefix_size, after);
     p2l_cursor_open(&cursor->instructions, state, INSTRUCTIONS, prefix, prefix_size < 32 ? prefix_size : 32,
-                    after != NULL ? previous_id(after, previous) : NULL);
+                    after != nullptr ? previous_id(after, previous) : nullptr);
     advance_loose(cursor);
     advance_instructions(cursor);
 }
@@ -298,7 +298,7 @@ int p2l_trade_cursor_next(struct p2l_trade_cursor *cursor, struct p2l_span *key,
                 (!cursor->has_after || memcmp(cursor->key, cursor->after, width) > 0))
                 return 1;
         }
-        if (cursor->id.data == NULL || (cursor->loose_key.data != NULL && memcmp(cursor->id.data, cursor->loose_key.data, 32) > 0))
+        if (cursor->id.data == nullptr || (cursor->loose_key.data != nullptr && memcmp(cursor->id.data, cursor->loose_key.data, 32) > 0))
             break;
         if (follow_unless_open(cursor->state, cursor->pointer, cursor->id.data, &cursor->stored)) {
             cursor->next = 0;
@@ -306,7 +306,7 @@ int p2l_trade_cursor_next(struct p2l_trade_cursor *cursor, struct p2l_span *key,
         }
         advance_instructions(cursor);
     }
-    if (cursor->loose_key.data == NULL)
+    if (cursor->loose_key.data == nullptr)
         return 0;
     *key = cursor->loose_key;
     *value = cursor->loose_value;
@@ -324,22 +324,22 @@ struct p2l_trade_changes {
     const uint8_t *after_key, **ids;
     size_t next, count, capacity;
     struct p2l_cursor stored[2];
-    struct p2l_span key, was, is; /* the next stored difference; the key's data is NULL at the end */
+    struct p2l_span key, was, is; /* the next stored difference; the key's data is nullptr at the end */
     struct compared {
         struct p2l_trade_cursor cursor;
-        struct p2l_span key, value; /* the key's data is NULL at the end */
+        struct p2l_span key, value; /* the key's data is nullptr at the end */
         int is_used;
     } sides[2];
 };
 
 static int add_id(struct p2l_trade_changes *changes, const uint8_t *id)
 {
-    if (changes->after_key != NULL && memcmp(id, changes->after_key, 32) < 0)
+    if (changes->after_key != nullptr && memcmp(id, changes->after_key, 32) < 0)
         return 1;
     if (changes->count == changes->capacity) {
         const size_t capacity = 2 * changes->capacity + 256;
         void *memory = p2l_reallocate((void *)changes->ids, capacity * sizeof *changes->ids);
-        if (memory == NULL)
+        if (memory == nullptr)
             return 0;
         changes->ids = memory;
         changes->capacity = capacity;
@@ -361,14 +361,14 @@ static int add_members(struct p2l_trade_changes *changes, struct p2l_span row)
 static void open_stored(struct p2l_trade_changes *changes, unsigned table, const uint8_t *after_key)
 {
     for (int i = 0; i < 2; i++)
-        p2l_cursor_open(&changes->stored[i], changes->states[i], table, NULL, 0, after_key);
+        p2l_cursor_open(&changes->stored[i], changes->states[i], table, nullptr, 0, after_key);
 }
 
 static int list_ids(struct p2l_trade_changes *changes, unsigned table)
 {
     struct p2l_span key, was, is;
     int is_listed = 1;
-    open_stored(changes, table, NULL);
+    open_stored(changes, table, nullptr);
     while (is_listed && p2l_cursors_differ(&changes->stored[0], &changes->stored[1], &key, &was, &is))
         if (table == INSTRUCTIONS && (p2l_pointer_number(was) != 0 || p2l_pointer_number(is) != 0))
             is_listed = add_id(changes, key.data);
@@ -387,7 +387,7 @@ static void advance_stored(struct p2l_trade_changes *changes)
     while (p2l_cursors_differ(&changes->stored[0], &changes->stored[1], &changes->key, &changes->was, &changes->is))
         if (p2l_reserved_prefix_size(changes->table, changes->key.data) == 0)
             return;
-    changes->key.data = NULL;
+    changes->key.data = nullptr;
 }
 
 int p2l_trade_records_may_differ(const struct p2l_state *before, const struct p2l_state *after)
@@ -402,22 +402,22 @@ struct p2l_trade_changes *p2l_trade_changes_open(const struct p2l_state *before,
                                                  unsigned table, const uint8_t *after_key)
 {
     struct p2l_trade_changes *changes = p2l_allocate(sizeof *changes);
-    if (changes == NULL)
-        return NULL;
+    if (changes == nullptr)
+        return nullptr;
     changes->states[0] = before;
     changes->states[1] = after;
     changes->table = table;
     changes->after_key = after_key;
-    changes->ids = NULL;
+    changes->ids = nullptr;
     changes->next = changes->count = changes->capacity = 0;
     for (int i = 0; i < 2; i++) {
-        changes->sides[i].key.data = NULL;
+        changes->sides[i].key.data = nullptr;
         changes->sides[i].is_used = 0;
     }
     if (p2l_trade_records_may_differ(before, after) &&
         !(list_ids(changes, INSTRUCTIONS) && list_ids(changes, LEGS) && list_ids(changes, AFFIRMATIONS))) {
         p2l_trade_changes_close(changes);
-        return NULL;
+        return nullptr;
     }
     if (changes->count > 1)
         qsort((void *)changes->ids, changes->count, sizeof *changes->ids, compare_ids);
@@ -429,18 +429,18 @@ struct p2l_trade_changes *p2l_trade_changes_open(const struct p2l_state *before,
 /* The next difference among the rows of the instruction at hand. */
 static int compare_rows(struct compared sides[2], struct p2l_span *key, struct p2l_span *was, struct p2l_span *is)
 {
-    static const struct p2l_span NONE = {NULL, 0};
+    static const struct p2l_span NONE = {nullptr, 0};
     for (;;) {
         int order;
         for (int i = 0; i < 2; i++) {
             if (sides[i].is_used && !p2l_trade_cursor_next(&sides[i].cursor, &sides[i].key, &sides[i].value))
-                sides[i].key.data = NULL;
+                sides[i].key.data = nullptr;
             sides[i].is_used = 0;
         }
-        if (sides[0].key.data == NULL && sides[1].key.data == NULL)
+        if (sides[0].key.data == nullptr && sides[1].key.data == nullptr)
             return 0;
-        order = sides[0].key.data == NULL   ? 1
-                : sides[1].key.data == NULL ? -1
+        order = sides[0].key.data == nullptr   ? 1
+                : sides[1].key.data == nullptr ? -1
                                             : memcmp(sides[0].key.data, sides[1].key.data, sides[0].key.size);
         sides[0].is_used = order <= 0;
         sides[1].is_used = order >= 0;
@@ -455,9 +455,9 @@ static int compare_rows(struct compared sides[2], struct p2l_span *key, struct p
 int p2l_trade_changes_next(struct p2l_trade_changes *changes, struct p2l_span *key, struct p2l_span *was, struct p2l_span *is)
 {
     while (!compare_rows(changes->sides, key, was, is)) {
-        const uint8_t *id = changes->next < changes->count ? changes->ids[changes->next] : NULL;
-        if (id == NULL || (changes->key.data != NULL && memcmp(id, changes->key.data, 32) > 0)) {
-            if (changes->key.data == NULL)
+        const uint8_t *id = changes->next < changes->count ? changes->ids[changes->next] : nullptr;
+        if (id == nullptr || (changes->key.data != nullptr && memcmp(id, changes->key.data, 32) > 0)) {
+            if (changes->key.data == nullptr)
                 return 0;
             *key = changes->key;
             *was = changes->was;
@@ -467,7 +467,7 @@ int p2l_trade_changes_next(struct p2l_trade_changes *changes, struct p2l_span *k
         }
         while (changes->next < changes->count && memcmp(changes->ids[changes->next], id, 32) == 0)
             changes->next++;
-        while (changes->key.data != NULL && memcmp(changes->key.data, id, 32) == 0)
+        while (changes->key.data != nullptr && memcmp(changes->key.data, id, 32) == 0)
             advance_stored(changes);
         for (int i = 0; i < 2; i++) {
             p2l_trade_cursor_open(&changes->sides[i].cursor, changes->states[i], changes->table, id, 32, changes->after_key);
@@ -479,7 +479,7 @@ int p2l_trade_changes_next(struct p2l_trade_changes *changes, struct p2l_span *k
 
 void p2l_trade_changes_close(struct p2l_trade_changes *changes)
 {
-    if (changes != NULL)
+    if (changes != nullptr)
         free((void *)changes->ids);
     free(changes);
 }

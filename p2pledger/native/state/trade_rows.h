@@ -18,16 +18,16 @@ int p2l_member_find(const struct p2l_state *state, const uint8_t id[32], struct 
 int p2l_trade_row_get(const struct p2l_state *state, unsigned table, const uint8_t *key, uint8_t *buffer,
                       struct p2l_span *value);
 
-/* The legs and affirmations of an instruction in a record or in the cache; NULL if they stand loose in the tree. */
+/* The legs and affirmations of an instruction in a record or in the cache; nullptr if they stand loose in the tree. */
 const struct p2l_member *p2l_trade_rows_find(const struct p2l_state *state, const uint8_t id[32], struct p2l_member *buffer);
 
-/* Begins a write, and ends it too if the cache takes the row. The data of `value` is NULL for a deletion.
+/* Begins a write, and ends it too if the cache takes the row. The data of `value` is nullptr for a deletion.
  * P2L_OK or P2L_NO_MEMORY, like the functions below. */
 struct p2l_trade_write {
     int has_opened;      /* It has opened a member, which changes no row that a reader sees. */
     int is_done;         /* Otherwise the caller writes to the tree. */
     int is_open_row;     /* The row is an open member's own, which stands under p2l_open_key there. */
-    struct p2l_span old; /* the former value if it is done; its data is NULL if there was none */
+    struct p2l_span old; /* the former value if it is done; its data is nullptr if there was none */
 };
 int p2l_trade_write_begin(struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span value,
                           struct p2l_trade_write *write);
@@ -48,7 +48,7 @@ struct p2l_trade_cursor {
     size_t prefix_size;
     int has_after;
     struct p2l_cursor loose, instructions;
-    struct p2l_span loose_key, loose_value, id, pointer; /* the next of each; the key's data is NULL at the end */
+    struct p2l_span loose_key, loose_value, id, pointer; /* the next of each; the key's data is nullptr at the end */
     const struct p2l_member *member;
     struct p2l_member stored;
     size_t next, count; /* of the member's rows */
@@ -58,7 +58,7 @@ void p2l_trade_cursor_open(struct p2l_trade_cursor *cursor, const struct p2l_sta
                            const uint8_t *prefix, size_t prefix_size, const uint8_t *after);
 int p2l_trade_cursor_next(struct p2l_trade_cursor *cursor, struct p2l_span *key, struct p2l_span *value);
 
-/* As p2l_cursors_differ, for the keys above `after_key`, which may be NULL. Opening returns NULL without memory. It takes time
+/* As p2l_cursors_differ, for the keys above `after_key`, which may be nullptr. Opening returns nullptr without memory. It takes time
  * in proportion to all changed records, because these are not in the order of their members. */
 struct p2l_trade_changes;
 struct p2l_trade_changes *p2l_trade_changes_open(const struct p2l_state *before, const struct p2l_state *after,

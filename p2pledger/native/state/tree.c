@@ -58,7 +58,7 @@ static inline void node_retain(struct p2l_node *node)
 /* The top of a page counts as shared: with the disk. */
 static inline int node_shared(struct p2l_node *node)
 {
-    return atomic_load_explicit(&node->references, memory_order_acquire) != 1 || page_of(node) != NULL;
+    return atomic_load_explicit(&node->references, memory_order_acquire) != 1 || page_of(node) != nullptr;
 }
 
 /* Loads the children of a cold fork. 0 if the cache has failed. */
@@ -67,11 +67,11 @@ static inline int fork_open(const struct p2l_node *fork)
     return !fork_is_cold(fork) || p2l_pages_load((const struct p2l_node *[]){fork}, 1);
 }
 
-/* The first (side 0) or last leaf of a subtree. NULL if it is empty or unreadable. */
+/* The first (side 0) or last leaf of a subtree. nullptr if it is empty or unreadable. */
 static const struct p2l_node *outer_leaf(const struct p2l_node *node, int side)
 {
-    while (node != NULL && !is_leaf(node))
-        node = fork_open(node) ? as_fork(node)->child[side] : NULL;
+    while (node != nullptr && !is_leaf(node))
+        node = fork_open(node) ? as_fork(node)->child[side] : nullptr;
     return node;
 }
 
@@ -79,10 +79,10 @@ static const struct p2l_node *outer_leaf(const struct p2l_node *node, int side)
 static struct fork *fork_copy(struct p2l_state *state, const struct fork *fork)
 {
     const struct p2l_page *page = page_of(&fork->node);
-    struct fork *copy = fork_open(&fork->node) ? fork_make(&state->store, fork->node.mark) : NULL;
-    if (copy == NULL)
-        return NULL;
-    if (page != NULL)
+    struct fork *copy = fork_open(&fork->node) ? fork_make(&state->store, fork->node.mark) : nullptr;
+    if (copy == nullptr)
+        return nullptr;
+    if (page != nullptr)
         state->dirtied_bytes += page->memory_bytes;
     memcpy(copy->child, fork->child, sizeof copy->child);
     return copy;
@@ -94,8 +94,8 @@ static struct fork *fork_own(struct p2l_state *state, struct p2l_node **slot)
     struct p2l_node *node = *slot;
     if (node_shared(node)) {
         struct fork *copy = fork_copy(state, as_fork(node));
-        if (copy == NULL)
-            return NULL;
+        if (copy == nullptr)
+            return nullptr;
         for (int side = 0; side < 2; side++)
             node_retain(copy->child[side]);
         *slot = &copy->node;
@@ -142,12 +142,12 @@ static int first_difference(const uint8_t *one, const uint8_t *other, size_t wid
     return -1;
 }
 
-/* The leaf at which the path of the key ends. NULL if it is unreadable. */
+/* The leaf at which the path of the key ends. nullptr if it is unreadable. */
 static const struct p2l_node *nearest_leaf(const struct p2l_node *node, const uint8_t *key)
 {
     for (; !is_leaf(node); node = as_fork(node)->child[key_bit(key, node->mark)])
         if (!fork_open(node))
-            return NULL;
+            return nullptr;
     return node;
 }
 
@@ -172,8 +172,8 @@ static uint64_t leaves_count(const struct p2l_node *top)
 struct p2l_state *p2l_state_create(const uint8_t widths[P2L_TABLES])
 {
     struct p2l_state *state = p2l_allocate(sizeof *state);
-    if (state == NULL)
-        return NULL;
+    if (state == nullptr)
+        return nullptr;
     memset(state, 0, sizeof *state);
     memcpy(state->widths, widths, sizeof state->widths);
     return state;
@@ -182,25 +182,25 @@ struct p2l_state *p2l_state_create(const uint8_t widths[P2L_TABLES])
 struct p2l_state *p2l_state_branch(const struct p2l_state *state)
 {
     struct p2l_state *branch = p2l_allocate(sizeof *branch);
-    if (branch == NULL)
-        return NULL;
+    if (branch == nullptr)
+        return nullptr;
     memcpy(branch, state, offsetof(struct p2l_state, store));
     memset(&branch->store, 0, sizeof branch->store);
-    branch->memo = NULL;
-    branch->trades = NULL;
-    branch->trade_chunks = NULL;
+    branch->memo = nullptr;
+    branch->trades = nullptr;
+    branch->trade_chunks = nullptr;
     for (int table = 0; table < P2L_TABLES; table++)
-        if (branch->tops[table] != NULL)
+        if (branch->tops[table] != nullptr)
             node_retain(branch->tops[table]);
     return branch;
 }
 
 void p2l_state_free(struct p2l_state *state)
 {
-    if (state == NULL)
+    if (state == nullptr)
         return;
     for (int table = 0; table < P2L_TABLES; table++)
-        if (state->tops[table] != NULL)
+        if (state->tops[table] != nullptr)
             p2l_node_release(&state->store, state->tops[table]);
     p2l_store_settle(&state->store, state->cache);
     trade_cache_free(state);
@@ -226,7 +226,7 @@ static const struct p2l_node *prefix_subtree(const struct p2l_state *state, unsi
 
 void p2l_state_lend_memo(struct p2l_state *state, struct p2l_memo *memo, uint64_t tables)
 {
-    if (memo != NULL && state->memo != memo) {
+    if (memo != nullptr && state->memo != memo) {
         memset(memo->leaves, 0, sizeof memo->leaves);
         memset(memo->absent_from, 0, sizeof memo->absent_from);
         memset(memo->shared_kinds, KIND_UNKNOWN, sizeof memo->shared_kinds);
@@ -245,8 +245,8 @@ struct p2l_resolved_account *p2l_memo_account(const struct p2l_state *state, con
     struct p2l_memo *memo = state->memo;
     struct p2l_resolved_account *account;
     size_t slot;
-    if (memo == NULL)
-        return NULL;
+    if (memo == nullptr)
+        return nullptr;
     slot = (size_t)((p2l_load64(id) ^ p2l_load64(id + 24)) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - P2L_MEMO_ACCOUNT_BITS));
     account = &memo->accounts[slot];
     if (!memo->has_account[slot] || memcmp(account->id, id, 32) != 0) {
@@ -261,18 +261,18 @@ struct p2l_resolved_account *p2l_memo_account(const struct p2l_state *state, con
 static inline int memo_lacks_kind(const struct p2l_state *state, unsigned table, const uint8_t *key)
 {
     uint8_t *kind;
-    if (table != SHARED || state->memo == NULL)
+    if (table != SHARED || state->memo == nullptr)
         return 0;
     kind = &state->memo->shared_kinds[key[0]];
     if (*kind == KIND_UNKNOWN)
-        *kind = prefix_subtree(state, table, key, 1) == NULL ? KIND_EMPTY : KIND_USED;
+        *kind = prefix_subtree(state, table, key, 1) == nullptr ? KIND_EMPTY : KIND_USED;
     return *kind == KIND_EMPTY;
 }
 
 /* Precedes a write to keys with this prefix. No bulk path changes accounts, so forgetting them all costs nothing. */
 static inline void memo_before_write(const struct p2l_state *state, unsigned table, const uint8_t *key, size_t size)
 {
-    if (state->memo == NULL)
+    if (state->memo == nullptr)
         return;
     if (table == SHARED && size > 0)
         state->memo->shared_kinds[key[0]] = KIND_USED;
@@ -282,7 +282,7 @@ static inline void memo_before_write(const struct p2l_state *state, unsigned tab
 
 static inline int has_memo(const struct p2l_state *state, unsigned table)
 {
-    return state->memo != NULL && (state->memo->tables >> table & 1);
+    return state->memo != nullptr && (state->memo->tables >> table & 1);
 }
 
 /* Equal keys of different tables have different slots, since a leaf does not know its table. */
@@ -295,7 +295,7 @@ static inline size_t memo_slot(const struct p2l_state *state, unsigned table, co
     return (size_t)((first + 3 * second + 5 * (last ^ last >> 32)) * UINT64_C(0x9e3779b97f4a7c15) >> (64 - P2L_MEMO_BITS)) ^ table;
 }
 
-/* Notes the leaf that has this key now, or with NULL that there is none. */
+/* Notes the leaf that has this key now, or with nullptr that there is none. */
 static inline void memo_note(const struct p2l_state *state, unsigned table, const uint8_t *key, const struct p2l_node *leaf)
 {
     struct p2l_memo *memo = state->memo;
@@ -305,7 +305,7 @@ static inline void memo_note(const struct p2l_state *state, unsigned table, cons
     slot = memo_slot(state, table, key);
     memo->leaves[slot] = leaf;
     slot %= P2L_MEMO_ABSENCES;
-    if (leaf == NULL) {
+    if (leaf == nullptr) {
         memo->absent_from[slot] = (uint8_t)(1 + table);
         memcpy(memo->absent_keys[slot], key, state->widths[table]);
     } else if (memo->absent_from[slot] == 1 + table && keys_equal(memo->absent_keys[slot], key, state->widths[table])) {
@@ -313,7 +313,7 @@ static inline void memo_note(const struct p2l_state *state, unsigned table, cons
     }
 }
 
-/* Whether the memo knows the key. `leaf` is NULL if it is absent. */
+/* Whether the memo knows the key. `leaf` is nullptr if it is absent. */
 static inline int memo_find(const struct p2l_state *state, unsigned table, const uint8_t *key, const struct p2l_node **leaf)
 {
     const struct p2l_memo *memo = state->memo;
@@ -323,9 +323,9 @@ static inline int memo_find(const struct p2l_state *state, unsigned table, const
         return 0;
     slot = memo_slot(state, table, key);
     *leaf = memo->leaves[slot];
-    if (*leaf != NULL && leaf_width(*leaf) == width && keys_equal(leaf_key(*leaf), key, width))
+    if (*leaf != nullptr && leaf_width(*leaf) == width && keys_equal(leaf_key(*leaf), key, width))
         return 1;
-    *leaf = NULL;
+    *leaf = nullptr;
     slot %= P2L_MEMO_ABSENCES;
     return memo->absent_from[slot] == 1 + table && keys_equal(memo->absent_keys[slot], key, width);
 }
@@ -335,18 +335,18 @@ static inline int memo_find(const struct p2l_state *state, unsigned table, const
 int p2l_state_get(const struct p2l_state *state, unsigned table, const uint8_t *key, struct p2l_span *value)
 {
     const struct p2l_node *leaf;
-    if (state->tops[table] == NULL || memo_lacks_kind(state, table, key))
+    if (state->tops[table] == nullptr || memo_lacks_kind(state, table, key))
         return 0;
     if (!memo_find(state, table, key, &leaf)) {
-        if ((leaf = nearest_leaf(state->tops[table], key)) == NULL)
+        if ((leaf = nearest_leaf(state->tops[table], key)) == nullptr)
             return 0;
         if (!keys_equal(leaf_key(leaf), key, state->widths[table]))
-            leaf = NULL;
+            leaf = nullptr;
         memo_note(state, table, key, leaf);
     }
-    if (leaf != NULL)
+    if (leaf != nullptr)
         *value = leaf_value(leaf);
-    return leaf != NULL;
+    return leaf != nullptr;
 }
 
 /* Each step of a search waits for a node, then for a byte of the key. A write that follows the noted sides waits less. */
@@ -354,16 +354,16 @@ int p2l_state_locate(const struct p2l_state *state, unsigned table, const uint8_
                      struct p2l_span *value)
 {
     const struct p2l_node *node = state->tops[table];
-    for (uint8_t *sides = path->sides; node != NULL && !is_leaf(node); sides++) {
+    for (uint8_t *sides = path->sides; node != nullptr && !is_leaf(node); sides++) {
         const int side = key_bit(key, node->mark);
-        node = fork_open(node) ? as_fork(node)->child[side] : NULL;
+        node = fork_open(node) ? as_fork(node)->child[side] : nullptr;
         *sides = (uint8_t)side;
     }
-    P2L_ASSERT(node == NULL || leaf_width(node) == state->widths[table]);
+    P2L_ASSERT(node == nullptr || leaf_width(node) == state->widths[table]);
     path->table = table;
     path->key = key;
     path->leaf = node;
-    path->is_there = node != NULL && keys_equal(leaf_key(node), key, state->widths[table]);
+    path->is_there = node != nullptr && keys_equal(leaf_key(node), key, state->widths[table]);
     if (path->is_there)
         *value = leaf_value(node);
     return path->is_there;
@@ -376,16 +376,16 @@ static int insert(struct p2l_state *state, const struct p2l_path *path, const ui
     const uint8_t *key = path->key, *sides = path->sides;
     int difference = first_difference(leaf_key(path->leaf), key, state->widths[table]), side;
     struct p2l_node **slot = &state->tops[table], *fresh = leaf_new(state, table, key, value, size);
-    struct fork *fork = fresh == NULL ? NULL : fork_make(&state->store, (unsigned)difference);
+    struct fork *fork = fresh == nullptr ? nullptr : fork_make(&state->store, (unsigned)difference);
 
-    if (fork == NULL) {
-        if (fresh != NULL)
+    if (fork == nullptr) {
+        if (fresh != nullptr)
             leaf_free(&state->store, fresh);
         return P2L_NO_MEMORY;
     }
     while (!is_leaf(*slot) && (*slot)->mark < difference) {
         struct fork *own = fork_own(state, slot);
-        if (own == NULL) {
+        if (own == nullptr) {
             /* The copies made so far hold the same rows; only their hashes will be computed again. */
             leaf_free(&state->store, fresh);
             p2l_store_put(&state->store, fork, sizeof *fork);
@@ -418,7 +418,7 @@ static int leaf_change(struct p2l_state *state, unsigned table, struct p2l_node 
         return P2L_OK;
     }
     fresh = leaf_new(state, table, leaf_key(leaf), value, size);
-    if (fresh == NULL)
+    if (fresh == nullptr)
         return P2L_NO_MEMORY;
     state->dirtied_bytes += (int64_t)size - (int64_t)leaf_value(leaf).size;
     p2l_node_release(&state->store, *slot);
@@ -432,11 +432,11 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
     struct p2l_node **slot = &state->tops[path->table];
 
     memo_before_write(state, path->table, path->key, state->widths[path->table]);
-    if (path->leaf == NULL) {
-        if (*slot != NULL)
+    if (path->leaf == nullptr) {
+        if (*slot != nullptr)
             return P2L_NO_MEMORY; /* the path is unreadable */
         *slot = leaf_new(state, path->table, path->key, value, size);
-        if (*slot == NULL)
+        if (*slot == nullptr)
             return P2L_NO_MEMORY;
         state->dirtied_bytes += (int64_t)(sizeof(struct fork) + leaf_memory_size(*slot));
         state->counts[path->table] = 1;
@@ -449,7 +449,7 @@ int p2l_state_put_at(struct p2l_state *state, const struct p2l_path *path, const
         return P2L_OK;
     for (const uint8_t *side = path->sides; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
-        if (own == NULL)
+        if (own == nullptr)
             return P2L_NO_MEMORY;
         slot = &own->child[*side];
     }
@@ -495,10 +495,10 @@ static inline void search(const struct p2l_state *state, unsigned table, struct 
     size_t width = state->widths[table], walking = count;
     for (size_t i = 0; i < count; i++) {
         searches[i].node = state->tops[table];
-        searches[i].value.data = NULL;
+        searches[i].value.data = nullptr;
         searches[i].value.size = 0;
     }
-    if (state->tops[table] == NULL)
+    if (state->tops[table] == nullptr)
         return;
     while (walking > 0) {
         size_t cold = 0;
@@ -527,7 +527,7 @@ static inline void search(const struct p2l_state *state, unsigned table, struct 
             __builtin_prefetch((const uint8_t *)searches[i + 8].node + 64);
         if (keys_equal(leaf_key(leaf), searches[i].key, width))
             searches[i].value = leaf_value(leaf);
-        memo_note(state, table, searches[i].key, searches[i].value.data != NULL ? leaf : NULL);
+        memo_note(state, table, searches[i].key, searches[i].value.data != nullptr ? leaf : nullptr);
     }
 }
 
@@ -652,7 +652,7 @@ static int walk_down(struct walk *walk, uint32_t most)
         struct group *groups = walk->groups, *following = walk->following;
         size_t count = walk->group_count, next = 0, at = 0;
         finished = 1;
-        if (trail != NULL)
+        if (trail != nullptr)
             trail->levels[trail->level_count++] = trail->fork_count;
         for (; at < count; at++) {
             struct group *here = &groups[at];
@@ -678,27 +678,27 @@ static int walk_down(struct walk *walk, uint32_t most)
                 } else {
                     const uint8_t *key = leaf_key(here->node); /* that of the change, but near */
                     struct p2l_node *fresh = leaf_new(state, walk->table, key, change->value, change->size);
-                    if (fresh == NULL)
+                    if (fresh == nullptr)
                         break;
                     *slot = fresh;
                 }
-                if (trail != NULL && !(*slot)->hashed)
+                if (trail != nullptr && !(*slot)->hashed)
                     trail->leaves[trail->leaf_count++] = leaf_message(*slot);
                 continue;
             }
             copied = here->borrowed || node_shared(here->node);
             if (copied) {
                 fork = fork_copy(state, fork);
-                if (fork == NULL)
+                if (fork == nullptr)
                     break;
                 if (!here->borrowed)
                     walk->replaced[walk->replaced_count++] = here->node;
                 *slot = &fork->node;
             }
             fork->node.hashed = 0;
-            if (trail != NULL && trail->fork_count < TRAIL_FORKS)
+            if (trail != nullptr && trail->fork_count < TRAIL_FORKS)
                 trail->forks[trail->fork_count++] = &fork->node;
-            else if (trail != NULL)
+            else if (trail != nullptr)
                 trail->broken = 1;
             bit = fork->node.mark;
             if (bit >= 8u * here->window_at + 64) {
@@ -718,7 +718,7 @@ static int walk_down(struct walk *walk, uint32_t most)
                         retains_do(&walk->retains);
                     __builtin_prefetch(fork->child[side], 1);
                     walk->retains.nodes[walk->retains.count++] = fork->child[side];
-                } else if (trail != NULL && !fork->child[side]->hashed) {
+                } else if (trail != nullptr && !fork->child[side]->hashed) {
                     trail->broken = 1; /* not so below copies: what was shared has all hashes */
                 }
             }
@@ -750,7 +750,7 @@ static void changes_ask(const struct walk *walk, const struct group *group)
 int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_change *changes, size_t count)
 {
     struct walk walk = {.state = state, .table = table, .changes = changes};
-    struct trail *trail = NULL;
+    struct trail *trail = nullptr;
     struct group *memory[2], *subtrees;
     struct fork top;
     size_t subtree_count;
@@ -764,8 +764,8 @@ int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_c
     walk.following = memory[1] = p2l_allocate(count * sizeof *walk.following);
     walk.replaced = p2l_allocate(count * sizeof *walk.replaced);
     subtrees = p2l_allocate(count * sizeof *subtrees);
-    if (walk.items == NULL || walk.groups == NULL || walk.following == NULL || walk.replaced == NULL ||
-        subtrees == NULL)
+    if (walk.items == nullptr || walk.groups == nullptr || walk.following == nullptr || walk.replaced == nullptr ||
+        subtrees == nullptr)
         goto out;
     for (size_t i = 0; i < count; i++)
         walk.items[i] = (struct item){key_window(changes[i].key, state->widths[table], 0), (uint32_t)i};
@@ -783,7 +783,7 @@ int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_c
         walk.groups[0] = subtrees[i];
         walk.group_count = 1;
         changes_ask(&walk, &subtrees[i]);
-        if (trail != NULL) {
+        if (trail != nullptr) {
             trail->leaf_count = trail->fork_count = trail->level_count = 0;
             trail->broken = 0;
         }
@@ -792,7 +792,7 @@ int p2l_state_change(struct p2l_state *state, unsigned table, const struct p2l_c
             groups_retain(subtrees + i + 1, subtree_count - i - 1);
             break;
         }
-        if (trail != NULL)
+        if (trail != nullptr)
             trail_hash(trail, table);
     }
     state->tops[table] = top.child[0];
@@ -817,8 +817,8 @@ int p2l_state_insert_all(struct p2l_state *state, unsigned table, const struct p
     uint32_t *order, starts[BUCKETS + 1] = {0};
     int status = P2L_OK;
 
-    order = count > 1 ? p2l_allocate(count * sizeof *order) : NULL;
-    if (order != NULL) {
+    order = count > 1 ? p2l_allocate(count * sizeof *order) : nullptr;
+    if (order != nullptr) {
         for (size_t i = 1; i < count; i++) {
             int difference = first_difference(rows[0].key, rows[i].key, width);
             if (difference >= 0 && (size_t)difference < first)
@@ -833,7 +833,7 @@ int p2l_state_insert_all(struct p2l_state *state, unsigned table, const struct p
             order[starts[key_window(rows[i].key, width, first) >> 52]++] = (uint32_t)i;
     }
     for (size_t i = 0; i < count && status == P2L_OK; i++) {
-        const struct p2l_change *row = &rows[order != NULL ? order[i] : i];
+        const struct p2l_change *row = &rows[order != nullptr ? order[i] : i];
         status = p2l_state_put(state, table, row->key, row->value, row->size);
     }
     free(order);
@@ -863,23 +863,23 @@ static void fork_remove(struct p2l_state *state, struct p2l_node **slot, int sid
 /* Takes away the subtree that hangs where the path of `key` leads through the forks below bit `until`. */
 static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t *key, unsigned until)
 {
-    struct p2l_node **slot = &state->tops[table], **above = NULL;
+    struct p2l_node **slot = &state->tops[table], **above = nullptr;
     int side = 0;
     memo_before_write(state, table, key, until / 8);
     if (has_memo(state, table))
         memset(state->memo->leaves, 0, sizeof state->memo->leaves);
     while (!is_leaf(*slot) && (*slot)->mark < until) {
         struct fork *own = fork_own(state, slot);
-        if (own == NULL)
+        if (own == nullptr)
             return P2L_NO_MEMORY;
         above = slot;
         side = key_bit(key, own->node.mark);
         slot = &own->child[side];
     }
-    if (above == NULL) {
+    if (above == nullptr) {
         discount_deleted(state, *slot);
         p2l_node_release(&state->store, *slot);
-        *slot = NULL;
+        *slot = nullptr;
     } else {
         fork_remove(state, above, side);
     }
@@ -888,23 +888,23 @@ static int subtree_remove(struct p2l_state *state, unsigned table, const uint8_t
 
 int p2l_state_delete_at(struct p2l_state *state, const struct p2l_path *path)
 {
-    struct p2l_node **slot = &state->tops[path->table], **above = NULL;
+    struct p2l_node **slot = &state->tops[path->table], **above = nullptr;
     const uint8_t *side = path->sides;
     if (!path->is_there)
         return P2L_OK;
     for (; !is_leaf(*slot); side++) {
         struct fork *own = fork_own(state, slot);
-        if (own == NULL)
+        if (own == nullptr)
             return P2L_NO_MEMORY;
         above = slot;
         slot = &own->child[*side];
     }
-    memo_note(state, path->table, path->key, NULL);
+    memo_note(state, path->table, path->key, nullptr);
     memo_before_write(state, path->table, path->key, state->widths[path->table]);
-    if (above == NULL) {
+    if (above == nullptr) {
         discount_deleted(state, *slot);
         p2l_node_release(&state->store, *slot);
-        *slot = NULL;
+        *slot = nullptr;
     } else {
         fork_remove(state, above, side[-1]);
     }
@@ -920,17 +920,17 @@ int p2l_state_delete(struct p2l_state *state, unsigned table, const uint8_t *key
     return p2l_state_delete_at(state, &path);
 }
 
-/* The subtree that holds exactly the keys with this prefix, or NULL. */
+/* The subtree that holds exactly the keys with this prefix, or nullptr. */
 static const struct p2l_node *prefix_subtree(const struct p2l_state *state, unsigned table, const uint8_t *prefix,
                                              size_t size)
 {
     const struct p2l_node *node = state->tops[table], *leaf;
     if (size == 0)
         return node;
-    while (node != NULL && !is_leaf(node) && node->mark < 8 * size)
-        node = fork_open(node) ? as_fork(node)->child[key_bit(prefix, node->mark)] : NULL;
+    while (node != nullptr && !is_leaf(node) && node->mark < 8 * size)
+        node = fork_open(node) ? as_fork(node)->child[key_bit(prefix, node->mark)] : nullptr;
     leaf = outer_leaf(node, 0);
-    return leaf != NULL && memcmp(leaf_key(leaf), prefix, size) == 0 ? node : NULL;
+    return leaf != nullptr && memcmp(leaf_key(leaf), prefix, size) == 0 ? node : nullptr;
 }
 
 int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
@@ -940,7 +940,7 @@ int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8
     uint64_t count;
     int status;
     *deleted = 0;
-    if (subtree == NULL)
+    if (subtree == nullptr)
         return P2L_OK;
     count = leaves_count(subtree);
     status = subtree_remove(state, table, prefix, (unsigned)(8 * size));
@@ -951,7 +951,7 @@ int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8
     return status;
 }
 
-/* The leaf after `*skipped` others, or an earlier one if that is not below the bound. NULL if the subtree ends first.
+/* The leaf after `*skipped` others, or an earlier one if that is not below the bound. nullptr if the subtree ends first.
  * A size of zero means no bound. */
 static const struct p2l_node *leaf_skip(const struct p2l_node *node, const uint8_t *bound, size_t size,
                                         uint64_t *skipped)
@@ -959,36 +959,36 @@ static const struct p2l_node *leaf_skip(const struct p2l_node *node, const uint8
     for (; !is_leaf(node); node = as_fork(node)->child[1]) {
         const struct p2l_node *found;
         if (!fork_open(node))
-            return NULL;
+            return nullptr;
         found = leaf_skip(as_fork(node)->child[0], bound, size, skipped);
-        if (found != NULL)
+        if (found != nullptr)
             return found;
     }
     if (*skipped == 0 || (size > 0 && memcmp(leaf_key(node), bound, size) >= 0))
         return node;
     --*skipped;
-    return NULL;
+    return nullptr;
 }
 
 /* Walks to the first row that stays, and removes the subtrees left of that path which lie inside the prefix. */
 int p2l_state_delete_page(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
                           uint64_t *deleted)
 {
-    const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size), *kept = NULL;
+    const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size), *kept = nullptr;
     struct p2l_node **slot = &state->tops[table];
     uint8_t key[P2L_KEY_WIDTH_MAX];
     int status = P2L_OK;
 
-    if (subtree != NULL && state->counts[table] > limit)
-        kept = leaf_skip(subtree, NULL, 0, &limit);
-    if (kept == NULL)
+    if (subtree != nullptr && state->counts[table] > limit)
+        kept = leaf_skip(subtree, nullptr, 0, &limit);
+    if (kept == nullptr)
         return p2l_state_delete_prefix(state, table, prefix, size, deleted);
     *deleted = 0;
     memcpy(key, leaf_key(kept), state->widths[table]);
     while (!is_leaf(*slot)) {
         struct fork *own = fork_own(state, slot);
         unsigned side;
-        if (own == NULL) {
+        if (own == nullptr) {
             status = P2L_NO_MEMORY;
             break;
         }
@@ -1007,10 +1007,10 @@ int p2l_state_delete_page(struct p2l_state *state, unsigned table, const uint8_t
 int p2l_state_delete_first(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
                            uint64_t *deleted)
 {
-    const struct p2l_node *kept = NULL;
+    const struct p2l_node *kept = nullptr;
     if (size > 0 && state->counts[table] > limit)
         kept = leaf_skip(state->tops[table], prefix, size, &limit);
-    if (kept != NULL)
+    if (kept != nullptr)
         return p2l_state_delete_below(state, table, leaf_key(kept), state->widths[table], deleted);
     return p2l_state_delete_below(state, table, prefix, size, deleted);
 }
@@ -1021,21 +1021,21 @@ int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_
 {
     size_t width = state->widths[table];
     uint8_t bound[P2L_KEY_WIDTH_MAX] = {0};
-    struct p2l_node **slot = &state->tops[table], **above = NULL;
+    struct p2l_node **slot = &state->tops[table], **above = nullptr;
     const struct p2l_node *least = outer_leaf(*slot, 0), *nearest;
     int difference;
 
     *deleted = 0;
     if (size > 0)
         memcpy(bound, prefix, size);
-    if (least == NULL || memcmp(leaf_key(least), bound, width) >= 0)
+    if (least == nullptr || memcmp(leaf_key(least), bound, width) >= 0)
         return P2L_OK;
-    if ((nearest = nearest_leaf(*slot, bound)) == NULL)
+    if ((nearest = nearest_leaf(*slot, bound)) == nullptr)
         return P2L_NO_MEMORY;
     difference = first_difference(leaf_key(nearest), bound, width);
     while (!is_leaf(*slot) && (difference < 0 || (*slot)->mark < difference)) {
         struct fork *own = fork_own(state, slot);
-        if (own == NULL) {
+        if (own == nullptr) {
             state->counts[table] -= *deleted;
             return P2L_NO_MEMORY;
         }
@@ -1050,9 +1050,9 @@ int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_
     /* The keys that are left here agree with the bound up to where they all differ from it, or are the bound. */
     if (difference >= 0 && key_bit(bound, (unsigned)difference)) {
         *deleted += leaves_count(*slot);
-        if (above == NULL) {
+        if (above == nullptr) {
             p2l_node_release(&state->store, *slot);
-            *slot = NULL;
+            *slot = nullptr;
         } else {
             fork_remove(state, above, 0);
         }
@@ -1157,10 +1157,10 @@ static void summit_update(struct p2l_state *state)
 
 void p2l_state_hash(struct p2l_state *state)
 {
-    P2L_ASSERT(state->trades == NULL);
+    P2L_ASSERT(state->trades == nullptr);
     for (unsigned table = 0; table < P2L_TABLES; table++) {
         struct p2l_node *top = state->tops[table];
-        if (top != NULL && !top->hashed && !p2l_gaps_fill(&top, 1, table))
+        if (top != nullptr && !top->hashed && !p2l_gaps_fill(&top, 1, table))
             gaps_fill_one_by_one(top, table);
     }
     summit_update(state);
@@ -1169,7 +1169,7 @@ void p2l_state_hash(struct p2l_state *state)
 
 void p2l_state_table_root(const struct p2l_state *state, unsigned table, uint8_t root[32])
 {
-    if (state->tops[table] == NULL)
+    if (state->tops[table] == nullptr)
         memset(root, 0, 32);
     else
         node_hash(state->tops[table], table, root);
@@ -1178,7 +1178,7 @@ void p2l_state_table_root(const struct p2l_state *state, unsigned table, uint8_t
 int p2l_state_differs(const struct p2l_state *one, const struct p2l_state *other, unsigned table)
 {
     const struct p2l_node *top = one->tops[table], *other_top = other->tops[table];
-    return top != other_top && (top == NULL || other_top == NULL || !nodes_equal(top, other_top));
+    return top != other_top && (top == nullptr || other_top == nullptr || !nodes_equal(top, other_top));
 }
 
 void p2l_state_root(const struct p2l_state *state, uint8_t root[32])
@@ -1191,12 +1191,12 @@ void p2l_state_prefix_root(const struct p2l_state *state, unsigned table, const 
     const struct p2l_node *subtree = state->tops[table];
     size_t bit = 0;
     /* A path that forks at every bit of the prefix proves it, without the walk to a leaf, which may be on disk. */
-    for (; bit < 8 * size && subtree != NULL && !is_leaf(subtree) && subtree->mark == bit; bit++)
-        subtree = fork_open(subtree) ? as_fork(subtree)->child[key_bit(prefix, (unsigned)bit)] : NULL;
+    for (; bit < 8 * size && subtree != nullptr && !is_leaf(subtree) && subtree->mark == bit; bit++)
+        subtree = fork_open(subtree) ? as_fork(subtree)->child[key_bit(prefix, (unsigned)bit)] : nullptr;
     if (bit < 8 * size)
         subtree = prefix_subtree(state, table, prefix, size);
     memset(root, 0, 32);
-    if (subtree != NULL)
+    if (subtree != nullptr)
         node_hash(subtree, table, root);
 }
 
@@ -1205,7 +1205,7 @@ void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t
 {
     const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size);
     *rows = *bytes = 0;
-    if (subtree != NULL)
+    if (subtree != nullptr)
         size_add(subtree, rows, bytes);
 }
 
@@ -1214,20 +1214,20 @@ void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t
 int p2l_state_hollow(struct p2l_state *state, unsigned table)
 {
     struct p2l_node **slot = &state->tops[table];
-    while (*slot != NULL && !is_leaf(*slot)) {
+    while (*slot != nullptr && !is_leaf(*slot)) {
         struct fork *fork = fork_own(state, slot);
         struct p2l_node *left, *stub;
         const struct p2l_node *first;
-        if (fork == NULL)
+        if (fork == nullptr)
             return P2L_NO_MEMORY;
         slot = &fork->child[1];
         left = fork->child[0];
         if (is_leaf(left) && leaf_value(left).size == 0)
             continue;
-        if ((first = outer_leaf(left, 0)) == NULL)
+        if ((first = outer_leaf(left, 0)) == nullptr)
             return P2L_NO_MEMORY;
-        stub = leaf_make(&state->store, leaf_key(first), leaf_width(first), NULL, 0, 1);
-        if (stub == NULL)
+        stub = leaf_make(&state->store, leaf_key(first), leaf_width(first), nullptr, 0, 1);
+        if (stub == nullptr)
             return P2L_NO_MEMORY;
         node_hash(left, table, kept_hash(stub));
         stub->hashed = 1;
@@ -1249,7 +1249,7 @@ void p2l_state_prove(const struct p2l_state *state, unsigned table, const uint8_
     memset(&proof->leaf_key, 0, sizeof proof->leaf_key);
     memset(&proof->leaf_value, 0, sizeof proof->leaf_value);
     proof->path_count = 0;
-    if (node == NULL || nearest_leaf(node, key) == NULL)
+    if (node == nullptr || nearest_leaf(node, key) == nullptr)
         return;
     for (; !is_leaf(node); node = as_fork(node)->child[key_bit(key, node->mark)])
         proof->path_count++;
@@ -1271,8 +1271,8 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
 {
     uint8_t running[32];
     struct p2l_span found_key = proof->leaf_key, found_value = proof->leaf_value;
-    if (found_key.data == NULL) {
-        if (proof->path_count > 0 || value.data != NULL)
+    if (found_key.data == nullptr) {
+        if (proof->path_count > 0 || value.data != nullptr)
             return 0;
         memset(running, 0, 32);
     } else {
@@ -1292,7 +1292,7 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
             else
                 fork_hash((uint16_t)bit, running, proof->siblings[i], running);
         }
-        if (value.data == NULL ? same
+        if (value.data == nullptr ? same
                                : !same || value.size != found_value.size ||
                                      memcmp(value.data, found_value.data, value.size) != 0)
             return 0;
@@ -1312,7 +1312,7 @@ int p2l_state_verify(const uint8_t root[32], unsigned table, struct p2l_span key
 const uint8_t *p2l_state_last_key(const struct p2l_state *state, unsigned table)
 {
     const struct p2l_node *node = outer_leaf(state->tops[table], 1);
-    return node == NULL ? NULL : leaf_key(node);
+    return node == nullptr ? nullptr : leaf_key(node);
 }
 
 /* Opens a cursor over the keys of a subtree that are above `after`. */
@@ -1341,13 +1341,13 @@ static void cursor_seek(struct p2l_cursor *cursor, const struct p2l_node *node, 
 void p2l_cursor_open(struct p2l_cursor *cursor, const struct p2l_state *state, unsigned table,
                      const uint8_t *prefix, size_t prefix_size, const uint8_t *after)
 {
-    const int order = after == NULL ? -1 : prefix_size > 0 ? memcmp(after, prefix, prefix_size) : 0;
+    const int order = after == nullptr ? -1 : prefix_size > 0 ? memcmp(after, prefix, prefix_size) : 0;
     const int may_have_rows = order <= 0 && !(prefix_size > 0 && memo_lacks_kind(state, table, prefix));
-    const struct p2l_node *node = may_have_rows ? prefix_subtree(state, table, prefix, prefix_size) : NULL;
+    const struct p2l_node *node = may_have_rows ? prefix_subtree(state, table, prefix, prefix_size) : nullptr;
     cursor->depth = cursor->misses = 0;
-    if (node != NULL && order == 0)
+    if (node != nullptr && order == 0)
         cursor_seek(cursor, node, state->widths[table], after);
-    else if (node != NULL)
+    else if (node != nullptr)
         cursor->waiting[cursor->depth++] = node;
 }
 
@@ -1414,7 +1414,7 @@ static int cursor_open_top(struct p2l_cursor *cursor)
 
 static struct p2l_span cursor_take(struct p2l_cursor *cursor, struct p2l_span *key)
 {
-    struct p2l_span value = {NULL, 0};
+    struct p2l_span value = {nullptr, 0};
     p2l_cursor_next(cursor, key, &value);
     return value;
 }
@@ -1425,7 +1425,7 @@ static struct p2l_span cursor_take(struct p2l_cursor *cursor, struct p2l_span *k
 int p2l_cursors_differ(struct p2l_cursor *before, struct p2l_cursor *after, struct p2l_span *key, struct p2l_span *was,
                        struct p2l_span *is)
 {
-    *was = *is = (struct p2l_span){NULL, 0};
+    *was = *is = (struct p2l_span){nullptr, 0};
     while (before->depth > 0 && after->depth > 0) {
         const struct p2l_node *old = before->waiting[before->depth - 1], *new = after->waiting[after->depth - 1];
         int order;

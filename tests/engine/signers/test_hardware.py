@@ -69,7 +69,9 @@ def device(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyP
     (home / "softhsm2.conf").write_text(f"directories.tokendir = {home / 'tokens'}\nlog.level = ERROR\n")
     (home / "pin").write_text(f"{PIN}\n")
     source = Path(__file__).with_name("faulty_module.c")
-    subprocess.run(["cc", "-shared", "-fPIC", f'-DSOFTHSM="{SOFTHSM}"', source, "-o", home / "faulty.so"], check=True)
+    subprocess.run(
+        ["cc", "-std=c23", "-shared", "-fPIC", f'-DSOFTHSM="{SOFTHSM}"', source, "-o", home / "faulty.so"], check=True
+    )
     for name, path in (("SOFTHSM2_CONF", home / "softhsm2.conf"), ("FAULTS", home), (PIN_FILE_VARIABLE, home / "pin")):
         monkeypatch.setenv(name, str(path))
     monkeypatch.delenv(PIN_VARIABLE, raising=False)

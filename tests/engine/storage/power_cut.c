@@ -55,22 +55,22 @@ __attribute__((constructor)) static void start(void) {
     if (trace < 0) give_up("no trace file");
 }
 
-/* The name relative to the directory, NULL for what lies elsewhere or is not recorded. Caller frees. */
+/* The name relative to the directory, nullptr for what lies elsewhere or is not recorded. Caller frees. */
 static char *relative(const char *path) {
-    if (trace < 0 || !path) return NULL;
+    if (trace < 0 || !path) return nullptr;
     char absolute[PATH_MAX];
     if (path[0] != '/') {
-        if (!getcwd(absolute, sizeof absolute)) return NULL;
+        if (!getcwd(absolute, sizeof absolute)) return nullptr;
         size_t used = strlen(absolute);
-        if (snprintf(absolute + used, sizeof absolute - used, "/%s", path) >= (int)(sizeof absolute - used)) return NULL;
+        if (snprintf(absolute + used, sizeof absolute - used, "/%s", path) >= (int)(sizeof absolute - used)) return nullptr;
         path = absolute;
     }
-    if (strncmp(path, directory, directory_length) != 0) return NULL;
+    if (strncmp(path, directory, directory_length) != 0) return nullptr;
     const char *rest = path + directory_length;
-    if (*rest != '/' && *rest != 0) return NULL;
+    if (*rest != '/' && *rest != 0) return nullptr;
     while (*rest == '/') rest++;
     size_t length = strlen(rest);
-    if (length >= 4 && strcmp(rest + length - 4, "-shm") == 0) return NULL;
+    if (length >= 4 && strcmp(rest + length - 4, "-shm") == 0) return nullptr;
     return strdup(rest);
 }
 
@@ -87,7 +87,7 @@ static void record(char operation, const char *name, uint64_t number, const void
 }
 
 static const char *name_of(int file) {
-    return file >= 0 && file < MOST_FILES ? names[file] : NULL;
+    return file >= 0 && file < MOST_FILES ? names[file] : nullptr;
 }
 
 static int opened(int file, const char *path, int flags, int existed) {
@@ -143,7 +143,7 @@ int close(int file) {
     REAL(int, close, int);
     if (file >= 0 && file < MOST_FILES && file != trace) {
         free(names[file]);
-        names[file] = NULL;
+        names[file] = nullptr;
     }
     return real(file);
 }

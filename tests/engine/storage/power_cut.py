@@ -45,7 +45,7 @@ def recording(directory: Path, scratch: Path) -> dict[str, str]:
     library = scratch / "power_cut.so"
     source = Path(__file__).with_name("power_cut.c")
     subprocess.run(
-        [compiler, "-std=c11", "-O1", "-shared", "-fPIC", "-o", str(library), str(source), "-ldl"], check=True
+        [compiler, "-std=c23", "-O1", "-shared", "-fPIC", "-o", str(library), str(source), "-ldl"], check=True
     )
     return {
         "LD_PRELOAD": str(library),
