@@ -8,6 +8,7 @@ Only ``python -m`` of the modules below is forked, and the command in a shell wh
 Full-size runs are left alone.
 """
 
+import ctypes
 import fcntl
 import gc
 import importlib
@@ -48,8 +49,17 @@ _PRELOADED = (
 )
 _READ_AT_START = re.compile("PYTHON|LD_|LC_|LANG|TZ|P2PLEDGER_(CORE|LEVEL)")
 _MAX_REQUEST_BYTES = 1 << 20
+_PIDFD_OPEN = 434
+"""The number of this system call, on every processor."""
 _unfinished = set()
 """Connections of running processes. One that closed would tell its process that we are gone."""
+
+
+def open_pidfd(pid):
+    """Act like ``os.pidfd_open``, which conda's Python lacks."""
+    if (descriptor := ctypes.CDLL(None, use_errno=True).syscall(_PIDFD_OPEN, pid, 0)) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
 
 
 def _start_variables(environment):
@@ -100,7 +110,7 @@ class ForkingPopen(POPEN):
         socket.send_fds(connection, [json.dumps(self._request).encode()], standard + self._request["descriptors"][3:])
         self.pid = int(connection.recv(32))
         self._close_pipe_fds(*pipes)
-        self._ended = os.pidfd_open(self.pid)
+        self._ended = open_pidfd(self.pid)
         return None
 
     def poll(self):
@@ -139,9 +149,11 @@ def _ready(descriptors, timeout_s=None):
 
 def is_possible():
     """Return whether this system has process descriptors (Linux 5.3)."""
+    if sys.platform != "linux":
+        return False
     try:
-        os.close(os.pidfd_open(os.getpid()))
-    except AttributeError, OSError:
+        os.close(open_pidfd(os.getpid()))
+    except OSError:
         return False
     return True
 

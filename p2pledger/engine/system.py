@@ -33,6 +33,7 @@ from typing import IO, Any, Final, NamedTuple
 from p2pledger.primitives.errors import BadConfiguration
 
 _HAS_PROC: Final = os.path.exists("/proc/self/stat")
+_MFD_CLOEXEC: Final = 1
 
 
 def _libc_function(name: str) -> Any:
@@ -134,8 +135,9 @@ def descriptor_path(fd: int) -> str:
 @contextmanager
 def secret_file(data: bytes) -> Iterator[str]:
     """Yield the path of a file with this data: in memory if possible, or else in a private temporary folder."""
-    if sys.platform == "linux" and _HAS_PROC and hasattr(os, "memfd_create"):
-        with open(os.memfd_create("p2pledger-secret", os.MFD_CLOEXEC), "wb") as file:
+    create = _libc_function("memfd_create")  # conda's Python has no os.memfd_create.
+    if _HAS_PROC and create and (fd := create(b"p2pledger-secret", _MFD_CLOEXEC)) >= 0:
+        with open(fd, "wb") as file:
             file.write(data)
             file.flush()
             yield f"/proc/self/fd/{file.fileno()}"

@@ -16,6 +16,7 @@ from p2pledger.engine.server.safety_stop import STOP_HINT, clear_stop, record_st
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from tests.cli.commands import Command, environment
 from tests.cluster.nodes import write_foreign_database
+from tests.forking import open_pidfd
 
 SHARE = "CNE100000007@CSDC"
 
@@ -202,7 +203,7 @@ def test_a_crashed_cluster_is_recognised_and_goes_on(p2pledger: Command, tmp_pat
     up = p2pledger("cluster", "up", "--detach", "-n", 1, "--seed", 7, "--json", *place).values
     state = ClusterState.load(tmp_path / "cluster")
     assert state is not None
-    descriptors = [os.pidfd_open(pid) for pid in (up["supervisor_pid"], up["nodes"][0]["pid"])]
+    descriptors = [open_pidfd(pid) for pid in (up["supervisor_pid"], up["nodes"][0]["pid"])]
     assert state.supervisor.kill()
     for descriptor in descriptors:
         wait_readable(descriptor)

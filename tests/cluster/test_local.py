@@ -23,13 +23,14 @@ from p2pledger.primitives.names import asset_id
 from tests.cluster.nodes import write_foreign_database
 from tests.cluster.trades import SHARE, trade
 from tests.cluster.waiting import wait_at_rest
+from tests.forking import open_pidfd
 
 
 def wait_ended(pids: list[int], within_s: float = 30) -> None:
     """Until the kernel has let go of all these processes; they need not be our children."""
     for pid in pids:
         try:
-            descriptor = os.pidfd_open(pid)
+            descriptor = open_pidfd(pid)
         except ProcessLookupError:
             continue
         try:

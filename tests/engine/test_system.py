@@ -32,7 +32,7 @@ def each_system(request, monkeypatch):
     if request.param == "fallback":
         monkeypatch.setattr(system, "_HAS_PROC", False)
         monkeypatch.setattr(system, "select", None)
-        for name in ("eventfd", "fdatasync", "O_PATH", "memfd_create", "sched_getaffinity"):
+        for name in ("eventfd", "fdatasync", "O_PATH", "sched_getaffinity"):
             monkeypatch.delattr(os, name, raising=False)
 
 
@@ -110,6 +110,13 @@ def test_a_secret_file_is_private_and_removed(each_system):
         assert path.read_bytes() == b"key"
         assert path.parent.stat().st_mode & 0o077 == 0
     assert not path.exists()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has files in memory")
+def test_a_secret_file_never_reaches_a_disk_or_a_child():
+    with system.secret_file(b"key") as name:
+        assert os.readlink(name).startswith("/memfd:")
+        assert not os.get_inheritable(int(Path(name).name))
 
 
 def test_a_sync_reaches_the_kernel(each_system, tmp_path):

@@ -1,6 +1,5 @@
 """The open authority: the same everywhere, accepted by TLS 1.3 on both sides, and nobody else is."""
 
-import os
 import ssl
 from hashlib import sha256
 from pathlib import Path
@@ -110,7 +109,7 @@ def test_without_files_in_memory_the_key_passes_through_a_private_one(
         seen.append(Path(path).stat().st_mode & 0o777)
         load(context, path)
 
-    monkeypatch.delattr(os, "memfd_create", raising=False)
+    monkeypatch.setattr("p2pledger.engine.system._HAS_PROC", False)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setattr(ssl.SSLContext, "load_cert_chain", spy)
     own = NodeCertificate.of(Ed25519PrivateKey.generate())
