@@ -203,8 +203,8 @@ def test_no_rule_catches_errors_of_the_machine():
     for path in (path for folder in folders for path in folder.rglob("*.py")):
         if path.parent.name == "applications" and path.stem in ("context", "running", "invariants", "views"):
             continue  # User code can catch anything, so these record the error and raise it later (test_isolation.py).
-        if path.match("applications/table_checks.py"):
-            continue  # Only rehearsals and sandboxes run it, outside any block.
+        if path.parent.name == "applications" and path.stem in ("queries", "table_checks", "trial_runs"):
+            continue  # Only queries, trials, rehearsals and sandboxes run these, outside any block.
         text = path.read_text()
         for node in ast.walk(ast.parse(text)) if "except" in text and any(name in text for name in broad) else ():
             # ``contain`` raises the errors of the machine again, and a ``HostError`` is unwrapped and raised.

@@ -20,6 +20,7 @@ from p2pledger.primitives.applications.metering.models import find_model_fault
 from p2pledger.primitives.applications.metering.sealing import seal
 from p2pledger.primitives.applications.modules import Modules
 from p2pledger.primitives.applications.packages import digest_of_source, outside_imports
+from p2pledger.primitives.applications.warning_filter import ignore_warnings
 from p2pledger.primitives.errors import InvalidInput, NodeStopped
 
 _REQUIREMENT: Final = re.compile(r"[A-Za-z0-9._-]+==[A-Za-z0-9.!+_-]+")
@@ -80,6 +81,11 @@ def load_code(source: bytes, name: str, path: str) -> ApplicationCode:
 
 
 def _load_class(source: bytes, name: str, path: str, *, is_metered: bool) -> ApplicationCode:
+    with ignore_warnings():  # Reading annotations also runs the application's code.
+        return _read_class(source, name, path, is_metered=is_metered)
+
+
+def _read_class(source: bytes, name: str, path: str, *, is_metered: bool) -> ApplicationCode:
     digest = digest_of_source(source)
     key = digest, is_metered
     loaded = _modules.get(key) or _modules.setdefault(key, _execute_modules(source, digest, path, is_metered))

@@ -57,8 +57,9 @@ _EFFECTS: Final = (
     Effect(
         "changes a setting of the whole process",
         "the setting would outlive the call and the version, but not a restart",
-        "Use the context of decimal.getcontext, or a calendar.Calendar of your own",
-        "calendar.setfirstweekday decimal.DefaultContext",
+        "Use the context of decimal.getcontext, or a calendar.Calendar of your own. Warnings are always ignored",
+        "calendar.setfirstweekday decimal.DefaultContext warnings.catch_warnings warnings.filters "
+        "warnings.filterwarnings warnings.resetwarnings warnings.simplefilter",
     ),
     Effect(
         "reads its node's paths",

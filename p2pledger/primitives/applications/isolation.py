@@ -8,6 +8,7 @@
     the levels that the ledger's code takes     RecursionError before it enters that code with too few levels left
     the entries of ``functools`` caches         empty caches. A hit takes less stack than a miss
     the decimal context, and context variables  a copy of the decimal context that the file has set, and no variables
+    the filters of warnings                     a filter that ignores all of them
 
 RecursionError is therefore an ordinary exception of a method. MemoryError is not, since only this node may have met it.
 The file is compiled so that each ``try`` and ``with`` records one before it can be handled.
@@ -34,6 +35,7 @@ from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter
 from p2pledger.primitives.applications.metering.rewriting import add_guards
 from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.printing import print_safely
+from p2pledger.primitives.applications.warning_filter import ignore_warnings
 from p2pledger.primitives.errors import InvalidInput
 
 STACK_LEVELS: Final = 400
@@ -152,6 +154,7 @@ def run_isolated[T](
         _run.set(run)
         ACTIVE_METER.set(meter)
         decimal.setcontext(arithmetic.copy())
+        ignore_warnings()
         if needs_profile := _COUNTS_C_CALLS and _current_profile() is None:  # A profiler also turns specialisation off.
             _forbid_specialising()
         try:

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Mapping
 from hashlib import sha256
 from typing import Final
 
+from p2pledger.primitives.applications.warning_filter import ignore_warnings
 from p2pledger.primitives.deferred import dataclass
 
 MAX_SOURCE_BYTES: Final = 4 * 2**20
@@ -109,7 +110,8 @@ def outside_imports(source: bytes) -> set[str]:
 def executed_nodes(source: bytes) -> Iterator[ast.AST]:
     """Yield the syntax of a module that a node can execute. It yields nothing for bad syntax, which loading reports."""
     try:
-        nodes: list[ast.AST] = [ast.parse(source)]
+        with ignore_warnings():
+            nodes: list[ast.AST] = [ast.parse(source)]
     except SyntaxError, ValueError:
         return
     while nodes:

@@ -157,9 +157,11 @@ _CHANGING_METHODS: Final = frozenset(
 )
 _CONTAINERS: Final = (dict, list, set, deque)
 _BUILT_FROM_ITEMS: Final = (*_CONTAINERS, tuple, frozenset, *TEXTS)
-_PATTERN_FUNCTIONS: Final = {"findall": 1, "finditer": 1, "fullmatch": 1, "match": 1, "search": 1, "split": 1}
-_PATTERN_FUNCTIONS.update(sub=2, subn=2)
-"""The position of the text among the arguments of each function of ``re``."""
+_PATTERN_FUNCTIONS: Final = {
+    **dict.fromkeys(("findall", "finditer", "fullmatch", "match", "prefixmatch", "search", "split"), 1),
+    **dict.fromkeys(("sub", "subn"), 2),
+}
+"""The position of the text among the arguments of each function of ``re``. ``re.match`` is named ``prefixmatch``."""
 _SHARED_RANDOM: Final = random.__self__  # type: ignore[attr-defined]
 
 

@@ -6,6 +6,7 @@ import pdb  # noqa: T100
 import sys
 import threading
 import tracemalloc
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import replace
@@ -316,6 +317,39 @@ def test_an_exception_leaves_the_process_as_it_was(probing):
     with pytest.raises(p2pledger.Refused, match="TypeError"):
         probing.call("fail", by="alice")
     assert settings() == before
+
+
+WARNED = r"""
+import datetime, warnings
+import rates
+
+DIGITS = "\d+"
+warnings.warn("while loading")
+
+class App(Application):
+    @transaction
+    def year(self, ctx: Context) -> int:
+        try:
+            year = datetime.datetime.utcfromtimestamp(0).year
+        finally:
+            return year + rates.OFFSET
+"""
+
+
+@pytest.mark.parametrize("rules", [9, 10])
+@pytest.mark.parametrize("action", ["error", "always"])
+def test_the_filters_of_warnings_change_neither_the_source_nor_a_result(tmp_path, rules, action):
+    (tmp_path / "rates.py").write_text("OFFSET = 1\n")
+    with warnings.catch_warnings(record=True, action=action) as shown:
+        application = write(tmp_path / "a.py", WARNED)
+        assert b"module rates.py" in read_application(application).source
+        sandbox = Sandbox(["alice"], application=application, rules=rules, check_determinism=False)
+        warnings.simplefilter(action)
+        assert sandbox.call("year", by="alice").value == 1971
+        assert not shown
+        with suppress(UserWarning):  # The process's own warnings are still raised, or shown.
+            warnings.warn("of the process", stacklevel=1)
+            assert shown
 
 
 def test_a_suppressed_memory_error_is_never_a_result(tmp_path):
