@@ -1,4 +1,4 @@
-# Everything here prepares its own virtual environment: Python 3.15 or newer, gcc or clang, make and git are enough.
+# Everything here prepares its own virtual environment: Python 3.15, GCC 16 or clang 22, make and git are enough.
 #
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
 #   make test    one case of each rule, interface and access check  PYTEST_ARGS='tests/engine/ledger -x'
@@ -20,8 +20,8 @@
 #   make linearizability  Porcupine checks payments and reads under faults; needs Go   HISTORY_ARGS='--seconds 600'
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
-#   make clang   builds the core with clang, where a warning is an error, and runs its tests at each CPU level
-#   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
+#   make clang   builds the core with clang 22, where a warning is an error, and runs its tests at each CPU level   CLANG=clang
+#   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; needs micromamba
 #   make lowest  a smoke test of the command line and the web server at the lowest declared versions
 #   make docs    the manual as a site with search, in build/site; needs npm, but no compiler
 #   make dist    the sdist and a manylinux wheel for this Python, in dist/
@@ -31,8 +31,8 @@
 #
 # The sanitizers, aarch64, dist and test-dist need Linux.
 # Packages are installed at the versions in constraints.txt. LOCKED=0 recreates the environment with the newest ones.
-# PYTHON=/path/to/python chooses an interpreter other than the system's. P2PLEDGER_REQUIRE_CORE=0 lets the environment
-# be made where there is no C compiler; the package then runs its reference core in plain Python.
+# PYTHON=/path/to/python chooses an interpreter other than python3. P2PLEDGER_REQUIRE_CORE=0 lets the environment
+# be made where there is no C23 compiler; the package then runs its reference core in plain Python.
 
 SHELL := /bin/bash
 comma := ,
@@ -44,6 +44,7 @@ PYTEST_ARGS ?=
 SINCE ?= HEAD
 SHARE ?= $$($(BIN)/python -m tests.shares)
 FUZZ_SECONDS ?= 30
+CLANG ?= clang-22
 BENCH_ARGS ?=
 FIGURES_ARGS ?=
 WALK_ARGS ?=
@@ -162,10 +163,10 @@ CORE_TESTS = tests/core tests/market/execution/test_bulk_*.py \
   tests/market/walk/test_paged_state.py
 
 # The fixture `core` repeats its tests at each CPU level of this machine. CPPFLAGS adds to Python's flags; CFLAGS would
-# replace them.
+# replace them. They may include options of the optimiser that only GCC has.
 clang: $(TOOLS_STAMP)
-	@command -v clang >/dev/null || { echo "make: no clang; install it (Debian, Ubuntu: apt-get install clang)" >&2; exit 1; }
-	@$(call BUILD_COPY,clang,CC=clang CPPFLAGS='-Wall -Werror' P2PLEDGER_WITHOUT_AVX512=0)
+	@command -v $(CLANG) >/dev/null || { echo "make: no $(CLANG); install it (Debian: apt-get install clang-22), or name it: make clang CLANG=PATH" >&2; exit 1; }
+	@$(call BUILD_COPY,clang,CC=$(CLANG) CPPFLAGS='-Wall -Werror -Wno-ignored-optimization-argument' P2PLEDGER_WITHOUT_AVX512=0)
 	cd build/clang/tree && export $(IN_COPY) && \
 	  $(CURDIR)/$(BIN)/python -c 'from p2pledger import _core; print(_core.compiler(), *_core.levels())' | grep ^clang && \
 	  $(CURDIR)/$(BIN)/python -m pytest $(CORE_TESTS) -q -p no:cacheprovider $(PARALLEL) -m 'not reference_core' $(PYTEST_ARGS)
@@ -195,7 +196,7 @@ campaign: $(TOOLS_STAMP)
 	@$(BIN)/python -m tests.lab.sim.campaign $(CAMPAIGN_ARGS)
 
 linearizability: $(TOOLS_STAMP)
-	@command -v go >/dev/null || { echo "make: no go; install it (Debian, Ubuntu: apt-get install golang-go)" >&2; exit 1; }
+	@command -v go >/dev/null || { echo "make: no go; install Go 1.27" >&2; exit 1; }
 	@mkdir -p build && cd tests/cluster/linearizability && go build -buildvcs=false -o "$(CURDIR)/build/check-history" .
 	@$(BIN)/python -m tests.cluster.linearizability.record build/history.json $(HISTORY_ARGS)
 	@build/check-history build/history.json
@@ -227,7 +228,7 @@ dist: $(PIP_STAMP)
 test-dist: dist
 	@PIP_CONSTRAINT=$(abspath $(CONSTRAINTS)) PIP_BUILD_CONSTRAINT=$(abspath $(CONSTRAINTS)) $(BIN)/python tests/installed.py
 
-# One resolution for all platforms and every Python from 3.15 on. The extra `dev` repeats the build requirements.
+# One resolution for all platforms. The extra `dev` repeats the build requirements.
 lock: $(PIP_STAMP)
 	@$(PIP) uv
 	$(BIN)/uv pip compile --quiet --universal --python $(BIN)/python --python-version 3.15 --annotation-style line \
@@ -242,14 +243,9 @@ clean:
 # Packages are not compiled ahead: Python compiles what it needs of them when it first does, and keeps it.
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check install --no-compile --constraint $(CONSTRAINTS)
 
-# Distributions build Python with profile-guided optimisation, which many other builds lack. So the system's comes first,
-# if its venv module and its headers are installed.
-HAS_HEADERS := import ensurepip, os, sysconfig; os.stat(sysconfig.get_path("include") + "/Python.h")
-SYSTEM_PYTHON = $(shell /usr/bin/python3 -c '$(HAS_HEADERS)' 2>/dev/null && echo /usr/bin/python3)
-
 $(HOME_STAMP):
 	@set -eu; \
-	for candidate in $(or $(PYTHON),$(SYSTEM_PYTHON) python3 python3.15 python); do \
+	for candidate in $(or $(PYTHON),python3 python3.15); do \
 	  if "$$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 15))' >/dev/null 2>&1; then \
 	    if ! "$$candidate" -c 'import ensurepip, venv' >/dev/null 2>&1; then \
 	      echo "make: $$candidate has no venv module; install it (Debian, Ubuntu: apt-get install python3-venv)" >&2; exit 1; \
@@ -269,7 +265,7 @@ $(PIP_STAMP): $(HOME_STAMP) constraints.txt
 # Without build isolation, so that the compiled core is made by the Cython that the environment keeps.
 $(INSTALL_STAMP): $(PIP_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	@if [ "$(P2PLEDGER_REQUIRE_CORE)" = 1 ] && ! command -v "$${CC:-gcc}" >/dev/null 2>&1; then \
-	  echo "make: no C compiler ($${CC:-gcc}); install one (CC=clang selects clang), or go on without: make P2PLEDGER_REQUIRE_CORE=0 ..." >&2; exit 1; \
+	  echo "make: no C compiler ($${CC:-gcc}); install GCC 16 or clang 22 (CC=clang-22 selects it), or go on without: make P2PLEDGER_REQUIRE_CORE=0 ..." >&2; exit 1; \
 	fi
 	@echo "make: installing p2pledger, building the core"
 	@$(PIP) 'setuptools>=77' 'Cython>=3.1'

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the core for aarch64 with a cross compiler, and tests it in an interpreter of that architecture under qemu:
-# make aarch64. The interpreter comes from Debian's packages, what it imports from the package index; both are unpacked
-# below build/aarch64 and stay there for the next time. Nothing is installed.
+# make aarch64. The compiler and the interpreter come from conda-forge, and the libraries from the package index. All
+# are unpacked below build/aarch64 and stay there for the next time.
 set -eu
 cd "$(dirname "$0")/../.."
 place=$PWD/build/aarch64 host=$PWD/.venv/bin/python seconds=${1:-30} constraints=${2:-$PWD/constraints.txt}
@@ -10,49 +10,24 @@ fail() {
   echo "make: $*" >&2
   exit 1
 }
-for tool in apt-get dpkg-deb; do
-  command -v $tool >/dev/null || fail "no $tool; aarch64 is tested on Debian 12 or newer"
-done
-if ! command -v qemu-aarch64 >/dev/null || ! echo '#include <stdio.h>' | aarch64-linux-gnu-gcc -E - >/dev/null 2>&1; then
-  fail "no compiler for aarch64, or no qemu: apt-get install gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user"
-fi
+command -v micromamba >/dev/null || fail "no micromamba, which fetches the compiler and the interpreter for aarch64"
+command -v qemu-aarch64 >/dev/null || fail "no qemu-aarch64; install it (Debian, Ubuntu: apt-get install qemu-user)"
+version=$("$host" -c 'import sysconfig; print(sysconfig.get_python_version())')
+compiler=$place/compiler python=$place/python$version
 mkdir -p "$place"
 cd "$place"
 
-# Each step makes its folder under another name, so that one that was interrupted is done again.
-if [ ! -e root ]; then
-  echo "make: fetching Debian's Python for aarch64"
-  rm -rf apt root.new
-  mkdir -p apt/state/lists/partial apt/cache/archives/partial root.new
-  : >apt/state/status # of a system on which nothing is installed
-  # The sources and keys are the machine's own; what apt does after an update is not for these lists.
-  cat >apt/conf <<END
-#clear APT::Architectures;
-#clear APT::Update::Post-Invoke;
-#clear APT::Update::Post-Invoke-Success;
-#clear Acquire::IndexTargets::deb::DEP-11;
-APT::Architecture "arm64";
-APT::Architectures { "arm64"; };
-APT::Sandbox::User "$(id -un)";
-Acquire::Languages "none";
-Acquire::http::Timeout "20";
-Acquire::https::Timeout "20";
-Dir::State "$place/apt/state";
-Dir::State::status "$place/apt/state/status";
-Dir::Cache "$place/apt/cache";
-END
-  if ! { apt-get -qq -c apt/conf update && apt-get -qq -c apt/conf install -y --no-install-recommends --download-only \
-    python3-minimal libpython3-stdlib libpython3-dev; } >apt/log 2>&1; then
-    tail -n 5 apt/log >&2
-    fail "apt cannot fetch Debian's packages for arm64; is there a network?"
-  fi
-  for package in apt/cache/archives/*.deb; do dpkg-deb -x "$package" root.new; done
-  [ -e root.new/lib ] || ln -s usr/lib root.new/lib # where no package has /lib any more
-  rm -rf apt
-  mv root.new root
-fi
-interpreter=$(echo "$place"/root/usr/bin/python3.*[0-9]) # python3 is a link, and links may lead out of the folder
-version=${interpreter##*/python}
+# fetch FOLDER ARGUMENT...: the mark is written last, so that an interrupted step is repeated.
+fetch() {
+  [ ! -e "$1/.fetched" ] || return 0
+  echo "make: fetching ${1##*/} for aarch64"
+  rm -rf "$1"
+  micromamba create -q -y -c conda-forge -p "$@" >/dev/null || fail "micromamba cannot fetch it; is there a network?"
+  touch "$1/.fetched"
+}
+# The compiler's sysroot also has the C library with which qemu runs the interpreter and the wheels.
+fetch "$compiler" 'gcc_impl_linux-aarch64>=15' 'sysroot_linux-aarch64>=2.34'
+fetch "$python" --platform linux-aarch64 "python=$version"
 
 # As setup.py builds it on such a machine: Python reads how to compile from that machine's description. The rest is fetched
 # meanwhile.
@@ -60,13 +35,13 @@ echo "make: building the core for aarch64"
 trap 'kill $(jobs -p) 2>/dev/null || true' EXIT # what runs in the background does not hear Ctrl-C
 rm -rf tree settings
 mkdir tree settings
-cp "root/usr/lib/python$version/_sysconfigdata__aarch64-linux-gnu.py" settings/
+cp "$python/lib/python$version/_sysconfigdata__linux_aarch64-linux-gnu.py" settings/
 cd ../..
 bash tests/core/copy_sources.sh "$place/tree"
 cd "$place/tree"
-env PYTHONPATH="$place/settings" _PYTHON_SYSCONFIGDATA_NAME=_sysconfigdata__aarch64-linux-gnu \
-  _PYTHON_HOST_PLATFORM=linux-aarch64 CC=aarch64-linux-gnu-gcc P2PLEDGER_REQUIRE_CORE=1 \
-  CFLAGS="-g0 -I$place/root/usr/include/python$version -I$place/root/usr/include" "$host" setup.py -q build_ext --inplace &
+env PYTHONPATH="$place/settings" _PYTHON_SYSCONFIGDATA_NAME=_sysconfigdata__linux_aarch64-linux-gnu \
+  _PYTHON_HOST_PLATFORM=linux-aarch64 CC="$compiler/bin/aarch64-conda-linux-gnu-gcc" P2PLEDGER_REQUIRE_CORE=1 \
+  CFLAGS="-g0 -I$python/include/python$version" "$host" setup.py -q build_ext --inplace &
 building=$!
 
 cd "$place"
@@ -85,8 +60,8 @@ if ! cmp -s requirements.new requirements.txt; then
     --platform manylinux2014_aarch64 \
     --platform manylinux_2_17_aarch64 --platform manylinux_2_28_aarch64 --platform manylinux_2_34_aarch64 ||
     fail "pip cannot fetch the wheels for aarch64; is there a network?"
-  # Far faster here than under qemu. Another version of Python than that one compiles for nothing, and does no harm.
-  "$host" -m compileall -q -j 0 -x '/_?tests?/' "root/usr/lib/python$version" wheels >/dev/null || true
+  # Far faster here than under qemu.
+  "$host" -m compileall -q -j 0 -x '/_?tests?/' "$python/lib/python$version" wheels >/dev/null || true
   mv requirements.new requirements.txt
 fi
 
@@ -97,7 +72,7 @@ wait $building
 # The level is asked for by name, so that a core that does not find the instructions is a failure.
 export PYTHONPATH=$place/wheels P2PLEDGER_CORE=compiled P2PLEDGER_LEVEL=sha2 P2PLEDGER_REQUIRE_CORE=1
 export P2PLEDGER_DATA=${P2PLEDGER_DATA:-$place/../../../shared/data}
-emulated=(qemu-aarch64 -L "$place/root" "$interpreter" -s)
+emulated=(qemu-aarch64 -L "$compiler/aarch64-conda-linux-gnu/sysroot" "$python/bin/python$version" -s)
 echo "make: testing it under qemu"
 "${emulated[@]}" -m tests.core.fuzz --seconds "$seconds" >../fuzz.log 2>&1 &
 # Known answers at both levels; other tests take long here, or start an interpreter, which qemu cannot.

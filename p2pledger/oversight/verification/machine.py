@@ -34,7 +34,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
 
     add(
         "python",
-        sys.version_info >= (3, 11),
+        sys.version_info >= (3, 15),
         f"{platform.python_version()} on {platform.system()} {platform.machine()}",
     )
     slow = "" if core.compiled else "nodes run, but far slower; install a C compiler and install p2pledger again"
