@@ -268,7 +268,7 @@ $(INSTALL_STAMP): $(PIP_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	  echo "make: no C compiler ($${CC:-gcc}); install GCC 16 or clang 22 (CC=clang-22 selects it), or go on without: make P2PLEDGER_REQUIRE_CORE=0 ..." >&2; exit 1; \
 	fi
 	@echo "make: installing p2pledger, building the core"
-	@$(PIP) 'setuptools>=77' 'Cython>=3.1'
+	@$(PIP) 'setuptools>=84.2' 'Cython>=3.3'
 	@$(PIP) --no-build-isolation --editable .
 	@ls p2pledger/_core.*.so >/dev/null 2>&1 || echo "make: the core was not compiled; p2pledger runs its reference core, in plain Python" >&2
 	@touch $@

@@ -113,7 +113,7 @@ def copy_scripts(target: Path) -> None:
         folder = BUILD / "site-scripts" / package
         if not any(folder.glob("*.tgz")):
             if not shutil.which("npm"):
-                raise SystemExit("make docs needs npm; install it (Debian, Ubuntu: apt-get install npm)")
+                raise SystemExit("make docs needs npm; install Node.js 26")
             folder.mkdir(parents=True, exist_ok=True)
             subprocess.run(["npm", "pack", "--loglevel=error", package], cwd=folder, check=True)
         copy = target / package.rpartition("@")[0].lstrip("@")

@@ -1,4 +1,4 @@
-// Pays over the HTTP API, and signs only the payment that it asked for. It needs Node.js 20 and no package.
+// Pays over the HTTP API, and signs only the payment that it asked for. It needs Node.js 26 and no package.
 //   node pay.mjs http://127.0.0.1:8080 KEY_FILE PAYMENT_FILE
 import { createHash, createPrivateKey, sign } from "node:crypto";
 import { readFileSync } from "node:fs";

@@ -56,7 +56,6 @@ def test_a_wrapper_does_not_keep_a_patch_that_has_ended(wrapper, kind, method):
     assert output_of(script) == "True\n"
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="earlier versions of mock read each attribute of a spec")
 @pytest.mark.parametrize(
     ("kind", "method"), [("aio.Ledger", "transfer"), ("aio.Cluster", "kill"), ("p2pledger.Client", "repos")]
 )

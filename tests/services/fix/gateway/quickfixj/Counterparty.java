@@ -1,12 +1,4 @@
-import java.io.BufferedReader;
-import java.io.FileInputStream;
-import java.io.FileOutputStream;
-import java.io.InputStreamReader;
-import java.nio.charset.StandardCharsets;
-import java.security.KeyStore;
-import java.security.cert.CertificateFactory;
-import java.util.HashMap;
-import java.util.Map;
+import module java.base;
 import quickfix.*;
 
 /**
@@ -23,7 +15,7 @@ public class Counterparty extends ApplicationAdapter {
         this.password = password;
     }
 
-    public static void main(String[] arguments) throws Exception {
+    static void main(String[] arguments) throws Exception {
         SessionSettings settings = settings(arguments[0], trustStore(arguments[1]));
         Map<String, SessionID> sessions = new HashMap<>();
         for (int at = 3; at < arguments.length; at++) {
@@ -94,7 +86,7 @@ public class Counterparty extends ApplicationAdapter {
     }
 
     private static void report(String event, SessionID id, Object message) {
-        System.out.println(event + " " + id.getSenderCompID() + " " + message);
+        IO.println(event + " " + id.getSenderCompID() + " " + message);
     }
 
     private static boolean is(Message message, String type) {

@@ -6,7 +6,8 @@
   <packaging>pom</packaging>
   <dependencies>
     <dependency><groupId>org.quickfixj</groupId><artifactId>quickfixj-core</artifactId><version>2.3.1</version></dependency>
-    <dependency><groupId>org.apache.mina</groupId><artifactId>mina-core</artifactId><version>2.1.4</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>1.7.30</version></dependency>
+    <!-- QuickFIX/J 2.3 is built on the TLS filter of MINA 2.1. -->
+    <dependency><groupId>org.apache.mina</groupId><artifactId>mina-core</artifactId><version>2.1.13</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>2.0.20</version></dependency>
   </dependencies>
 </project>
