@@ -17,7 +17,6 @@ from typing import Final
 
 from p2pledger.engine.application import Log
 from p2pledger.primitives.applications.interface import run_method
-from p2pledger.primitives.garbage import pause_collector
 
 SLOW_S: Final = 1.0
 _SAMPLE_S: Final = 0.25
@@ -52,13 +51,11 @@ def _watch(log: Log, has_ended: threading.Event) -> None:
 def _running_calls() -> dict[FrameType, list[tuple[FrameType, int]]]:
     """Return the frames of each running method, the outermost first, by the frame that has called it."""
     calls = {}
-    # Python 3.11 may collect while it makes a frame's object. If the frame's thread ends meanwhile, it crashes.
-    with pause_collector():
-        for newest in sys._current_frames().values():
-            inner: list[tuple[FrameType, int]] = []
-            for frame, line in walk_stack(newest):
-                if frame.f_code is run_method.__code__:
-                    calls[frame] = inner[::-1]
-                    break
-                inner.append((frame, line))
+    for newest in sys._current_frames().values():
+        inner: list[tuple[FrameType, int]] = []
+        for frame, line in walk_stack(newest):
+            if frame.f_code is run_method.__code__:
+                calls[frame] = inner[::-1]
+                break
+            inner.append((frame, line))
     return calls
