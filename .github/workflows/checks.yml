@@ -13,6 +13,10 @@ concurrency:
   group: checks-${{ github.ref }}
   cancel-in-progress: true
 
+defaults:
+  run:
+    shell: bash -el {0} # activates the environment
+
 jobs:
   check:
     runs-on: ubuntu-24.04
@@ -21,16 +25,13 @@ jobs:
       fail-fast: false
       matrix:
         target: [lint, lowest, test, test-share, sanitize]
-        python: ["3.11"]
-        include:
-          - {target: test, python: "3.13"}
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the slow tests build the earlier releases
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          python-version: ${{ matrix.python }}
+          environment-file: .ci/toolchain.yml
       # With CI set, a test fails instead of skipping if it lacks a program that .ci/install provides.
-      - run: env -u CI make ${{ matrix.target }} PYTHON=python
+      - run: env -u CI make ${{ matrix.target }}

@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: make demo DEMO_ARGS=--kill
       - run: make test PYTEST_ARGS=tests/core
       - run: make test-all PYTEST_ARGS=tests/test_examples.py

@@ -9,6 +9,10 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash -el {0} # activates the environment
+
 jobs:
   check:
     runs-on: ubuntu-24.04
@@ -17,18 +21,15 @@ jobs:
       fail-fast: false
       matrix:
         target: [lint, test, test-slow, docs, test-dist]
-        python: ["3.11"]
-        include:
-          - {target: test, python: "3.13"}
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the slow tests build the earlier releases
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          python-version: ${{ matrix.python }}
+          environment-file: .ci/toolchain.yml
       # With CI set, a test fails instead of skipping if it lacks a program that .ci/install provides.
-      - run: env -u CI make ${{ matrix.target }} PYTHON=python LOCKED=0
+      - run: env -u CI make ${{ matrix.target }} LOCKED=0
       - if: always()
         run: .venv/bin/python -m pip freeze --all

@@ -1,5 +1,5 @@
-# Runs every share of .ci/run, so that each test runs at least once a day. Tests that need public data or a Kubernetes
-# control plane skip, and the run lists them.
+# Runs every share of .ci/run, so that each test runs at least once a day. Tests that need public data skip, and the run
+# lists them.
 name: shares
 
 on:
@@ -9,6 +9,10 @@ on:
 
 permissions:
   contents: read
+
+defaults:
+  run:
+    shell: bash -el {0} # activates the environment
 
 jobs:
   share:
@@ -22,10 +26,13 @@ jobs:
       matrix:
         share: [1, 2, 3, 4, 5, 6]
     steps:
-      - run: apt-get -qq update && apt-get -qq install -y build-essential ca-certificates curl git openssl procps
+      - run: apt-get -qq update && apt-get -qq install -y bzip2 ca-certificates curl git make openssl procps
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the tests build the earlier releases
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-file: .ci/toolchain.yml
       - run: .ci/run ${{ matrix.share }}

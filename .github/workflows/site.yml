@@ -12,6 +12,10 @@ permissions:
 concurrency:
   group: site-${{ github.ref }}
 
+defaults:
+  run:
+    shell: bash -el {0} # activates the environment
+
 jobs:
   build:
     runs-on: ubuntu-24.04
@@ -20,10 +24,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          python-version: "3.11"
-      - run: make docs PYTHON=python
+          environment-file: .ci/toolchain.yml
+      - run: make docs
       - uses: actions/upload-pages-artifact@v4
         with:
           path: build/site

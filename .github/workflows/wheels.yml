@@ -1,4 +1,4 @@
-# Builds and checks the sdist and a wheel for each Python and processor. A maintainer publishes the artifacts.
+# Builds and checks the sdist and a wheel for each processor. A maintainer publishes the artifacts.
 name: wheels
 
 on:
@@ -11,6 +11,10 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash -el {0} # activates the environment
+
 jobs:
   wheel:
     runs-on: ${{ matrix.runner }}
@@ -19,18 +23,17 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # pip clones this repository
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          python-version: ${{ matrix.python }}
-      - run: make test-dist PYTHON=python
+          environment-file: .ci/toolchain.yml
+      - run: make test-dist
       - uses: actions/upload-artifact@v4
         with:
-          name: dist-${{ matrix.python }}-${{ runner.arch }}
+          name: dist-${{ runner.arch }}
           path: dist/
           if-no-files-found: error

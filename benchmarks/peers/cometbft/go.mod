@@ -1,6 +1,6 @@
 module peer_cometbft
 
-go 1.25.0
+go 1.27
 
 tool github.com/cometbft/cometbft/cmd/cometbft
 
