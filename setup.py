@@ -56,6 +56,8 @@ def core_extension() -> Extension:
     link_args = []
     if "-g" not in os.environ.get("CFLAGS", ""):
         compile_args.append("-g0")  # Python hands on the flags of its own build, -g among them
+        if not sanitizers:
+            link_args.append("-Wl,-S")  # the compiler's own library may have debug data too
     if without_avx512:
         compile_args.append("-DP2L_WITHOUT_AVX512")
     if sanitizers:
