@@ -91,3 +91,19 @@ def test_a_loaded_server_has_no_thread_file_or_secret():
     draws, threads, descriptors = json.loads(done.stdout)
     assert draws <= 1  # The compiled core's seed for the hash table of a program's storage.
     assert (threads, descriptors) == (1, ["0", "1", "2", "3"])  # The last is the listing's own.
+
+
+@pytest.mark.slow
+async def test_a_node_is_seen_to_end_in_a_program_that_ignores_its_children(new_interpreters):
+    handler = signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The server inherits this.
+    try:
+        async with Cluster(2, seed=7, opening=False) as cluster:
+            pids = pids_of(cluster)
+            os.kill(pids[0], signal.SIGKILL)
+            try:
+                await await_until(lambda: cluster.node(cluster.nodes[0]).failure, timeout_s=10)
+                assert "was ended by SIGKILL" in cluster.node(cluster.nodes[0]).failure
+            finally:
+                os.kill(pids[1], signal.SIGKILL)  # Otherwise a failure of this test would hang the cluster's end.
+    finally:
+        signal.signal(signal.SIGCHLD, handler)

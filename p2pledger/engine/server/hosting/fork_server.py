@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import socket
 import sys
 import weakref
@@ -128,6 +129,7 @@ class ForkServer:
 
 def serve(run_node: Callable[[Sequence[str]], int]) -> int:
     """Run the server. In each forked process, call ``run_node`` with a node's arguments and return its exit code."""
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # If the parent ignores it, ``os.wait`` would report no node's end.
     statuses: dict[int, int] = {}
     with socket.socket(fileno=os.dup(sys.stdin.fileno())) as requests:
         while True:
