@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, ValuesView
+from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
+from functools import cached_property
 
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import IndexedNames
@@ -16,8 +17,8 @@ class KeyRing(Mapping[str, Keypair], IndexedNames):
     def find_public_key(self, public_key: bytes) -> Keypair | None: ...
 
     @abstractmethod
-    def list_public_keys(self) -> list[bytes]:
-        """Return the distinct public keys, without reading the keys."""
+    def list_public_keys(self) -> dict[str, bytes]:
+        """Return all public keys by name, without reading the keys."""
 
     @abstractmethod
     def loaded_keypairs(self) -> list[Keypair]: ...
@@ -53,10 +54,10 @@ class _ByPublicKey(Mapping[bytes, Keypair]):
         return keypair
 
     def __iter__(self) -> Iterator[bytes]:
-        return iter(self._ring.list_public_keys())
+        return iter(dict.fromkeys(self._ring.list_public_keys().values()))
 
     def __len__(self) -> int:
-        return len(self._ring.list_public_keys())
+        return len(set(self._ring.list_public_keys().values()))
 
 
 class RingBackedKeys(Mapping[bytes, Keypair]):
@@ -87,6 +88,17 @@ class _PublicKeys(Mapping[str, bytes], IndexedNames):
 
     def __len__(self) -> int:
         return len(self._ring)
+
+    def items(self) -> ItemsView[str, bytes]:
+        return self._listed.items()
+
+    def values(self) -> ValuesView[bytes]:
+        return self._listed.values()
+
+    @cached_property
+    def _listed(self) -> dict[str, bytes]:
+        """All keys at one moment. A lookup of each name would fail for a file that is deleted meanwhile."""
+        return self._ring.list_public_keys()
 
     def find_normalised(self, plain: str) -> str | None:
         return self._ring.find_normalised(plain)

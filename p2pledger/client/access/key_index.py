@@ -104,9 +104,9 @@ class IndexedKeys(KeyRing):
     def find_public_key(self, public_key: bytes) -> Keypair | None:
         return self._find("public_key = ?", (public_key,), lambda: True)
 
-    def list_public_keys(self) -> list[bytes]:
+    def list_public_keys(self) -> dict[str, bytes]:
         self._scan()
-        return [key for (key,) in self._query("SELECT DISTINCT public_key FROM files")]
+        return {_decode(name): key for name, key in self._query("SELECT name, public_key FROM files ORDER BY file")}
 
     def loaded_keypairs(self) -> list[Keypair]:
         return list(self._loaded.values())

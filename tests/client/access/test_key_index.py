@@ -115,3 +115,12 @@ def test_the_index_is_private_has_no_secret_and_may_be_damaged_or_unwritable(dir
     index.unlink()
     index.mkdir()
     assert listed(load_keys(directory)) == expected
+
+
+def test_public_keys_are_listed_although_a_file_was_deleted_since(directory):
+    """The library lists them when it opens an account, which may be long after it has connected."""
+    public_keys = public_keys_by_name(load_keys(directory))
+    assert "Cy" in list(public_keys)
+    (directory / "keys" / "Cy.json").unlink()
+    assert dict(public_keys.items())["Bo"] == key(1).public_key
+    assert key(1).public_key in public_keys.values()
