@@ -44,6 +44,7 @@ OF_ACCOUNT: Final = b"\0"
 OF_STREAM: Final = b"\1"
 OF_SECURITY: Final = b"\2"
 NAMED: Final = b"\3"
+MENTIONED: Final = b"\4"
 """The bytes that prefix the kinds of key in the key space POSTINGS."""
 PIECE_BYTES: Final = 1_024
 PIECE_KEY: Final = Struct(">QI")

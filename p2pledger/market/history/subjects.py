@@ -7,6 +7,9 @@
     NAMED, an account      no events, but the blocks in which a transaction names it although it has no event there,
                            such as a refused transaction or one for which it only pays the fee
     NAMED, an ISIN         likewise. A usual transaction that names a security also changes a row that names it
+    OPAQUE                 no events, but the blocks with a call or a channel's entry, whose data may name anything in
+                           an encoding of its own
+    MENTIONED, an account  no events, but instructions; the index derives it (``market/index/mentions.py``)
 
 The core writes the first kind for the events that it makes (``native/history/events.c``): keep both in sync.
 """
@@ -14,6 +17,7 @@ The core writes the first kind for the events that it makes (``native/history/ev
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
@@ -25,9 +29,18 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.rows import legs_of, require_instruction
 from p2pledger.market.history.marks import IDENTIFIER
 from p2pledger.market.history.packed import NAMED, OF_SECURITY, POSTINGS, Packed
+from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.market.channels import AppendEntry
+from p2pledger.primitives.market.programs import CallProgram, DeployProgram, PublishProgramFile
 
 ISIN_BYTES: Final = 12
 TRANSFORMED: Final = OF_SECURITY
+OPAQUE: Final = NAMED
+_WITH_OPAQUE_DATA: Final = {
+    each.code for each in (AppendEntry, CallApplication, CallProgram, DeployProgram, PublishProgramFile)
+}
+_OPAQUE_WEIGHTS: Final = b"".join(struct.pack(">II", code in _WITH_OPAQUE_DATA, 0) for code in range(256))
+"""A table of costs with which the core finds the transactions that have these operations."""
 _ACCOUNTS: Final = int(Table.ACCOUNTS)
 _ISIN: Final = re.compile(rb"\xc4[\x0c\x10](?=([A-Z]{2}[A-Z0-9]{9}[0-9]))")
 """Finds the ISINs in MessagePack data, alone or with their register."""
@@ -58,5 +71,7 @@ def with_named(
             if not outcome.receipt(index).succeeded:  # It may name an account that is opened later.
                 named.update(IDENTIFIER.findall(data))
         named.difference_update(posted)
+        if any(any(batch.work(_OPAQUE_WEIGHTS)) for batch in batches):
+            named.add(OPAQUE.removeprefix(NAMED))
     postings += b"".join([core.pack_record(NAMED + each, packed.height, b"") for each in sorted(named)])
     return replace(packed, parts={**packed.parts, POSTINGS: postings} if postings else packed.parts, has_subjects=True)

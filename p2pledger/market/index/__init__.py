@@ -8,6 +8,7 @@ falls behind, and catches up later.
     store.py       writes the file, with run_writer.py; upgrade.py and migration.py bring an older one up to date
     reader.py      reads it, through packed_layer.py and runs.py, or legacy_layer.py
     unsettled.py   the lists of hindered and failed trades
+    mentions.py    the instructions that name an account without an event for it
     past.py        the views of the market at any height
     retired.py     finds retired records; record_proofs.py proves them
     pruning.py     forgets old history

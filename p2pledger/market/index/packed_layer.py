@@ -155,7 +155,7 @@ class PackedLayer:
     # --- events -------------------------------------------------------------------------------------------------------
 
     def entries(self, account: bytes, first: int, last: int, *, explained: bool) -> Iterator[Listed]:
-        for height, postings in self._postings(OF_ACCOUNT + account, first, last):
+        for height, postings in self.postings(OF_ACCOUNT + account, first, last):
             read = partial(self._entries, _Journal(self, height), account, offsets_in(postings), explained)
             yield Listed(height, len(postings) // 4, read)
 
@@ -182,7 +182,7 @@ class PackedLayer:
                 yield height, key[1:], tuple(read(key[1:], offsets_in(postings or b""), explained, slice(None)))
 
     def posted(self, keys: Collection[bytes], first: int, last: int, is_backwards: bool) -> Iterator[Listed]:
-        streams = (self._postings(key, first, last, is_backwards=is_backwards) for key in keys)
+        streams = (self.postings(key, first, last, is_backwards=is_backwards) for key in keys)
         for height, found in groupby(merge(*streams, key=itemgetter(0), reverse=is_backwards), itemgetter(0)):
             offsets = sorted(set(offsets_in(b"".join([postings for _, postings in found]))))
             yield Listed(height, len(offsets), partial(self._entries, _Journal(self, height), b"", offsets, False))
@@ -194,13 +194,13 @@ class PackedLayer:
                 yield height, entry
 
     def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
-        for at, postings in self._postings(OF_STREAM + stream, height, NEWEST):
+        for at, postings in self.postings(OF_STREAM + stream, height, NEWEST):
             journal, offsets = _Journal(self, at), offsets_in(postings)
             for start in range(0 if at > height else place - place % CHUNK_ENTRIES, len(offsets), CHUNK_ENTRIES):
                 yield journal.chunk(offsets, start)
 
     def chunks_before(self, stream: bytes, height: int, place: int, base: int) -> Iterator[Chunk]:
-        for at, postings in self._postings(OF_STREAM + stream, base, height, is_backwards=True):
+        for at, postings in self.postings(OF_STREAM + stream, base, height, is_backwards=True):
             journal, offsets = _Journal(self, at), offsets_in(postings)
             for start in reversed(range(0, len(offsets) if at < height else min(place, len(offsets)), CHUNK_ENTRIES)):
                 yield journal.chunk(offsets, start)
@@ -216,11 +216,9 @@ class PackedLayer:
                 yield from ((key[1:], len(postings) // 4, height) for key, height, postings in page)
 
     def _keyed_postings(self, key: bytes, first: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
-        return ((height, key, postings) for height, postings in self._postings(key, first, last))
+        return ((height, key, postings) for height, postings in self.postings(key, first, last))
 
-    def _postings(
-        self, key: bytes, first: int, last: int, *, is_backwards: bool = False
-    ) -> Iterator[tuple[int, bytes]]:
+    def postings(self, key: bytes, first: int, last: int, *, is_backwards: bool = False) -> Iterator[tuple[int, bytes]]:
         """Yield (height, packed offsets of its events) for each block in which an account or a stream has entries."""
         with self._queries.lock:
             if last > self._runs.known:

@@ -449,6 +449,10 @@ class IndexReader:
         """
         return self._of_period(first, last, lambda _, low, high: self._packed.posted(keys, low, high, newest_first))
 
+    def postings(self, key: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
+        """Yield (height, value) of the records under a key of POSTINGS, for the heights that ``posted`` takes."""
+        return self._of_period(first, last, lambda _, low, high: self._packed.postings(key, low, high))
+
     def keys_naming(self, table: int, first: int, last: int, names: Sequence[bytes]) -> set[bytes]:
         """Return the keys of at least those rows that contain one of these byte strings at any of these heights.
 

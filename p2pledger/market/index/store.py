@@ -54,6 +54,7 @@ from p2pledger.market.history.packed import (
 )
 from p2pledger.market.index import run_writer, upgrade
 from p2pledger.market.index.legacy_layer import LegacyLayer
+from p2pledger.market.index.mentions import decode_instructions, with_mentions
 from p2pledger.market.index.queries import Queries, translate_errors
 from p2pledger.market.index.reader import (
     APPLICATION_ID,
@@ -294,7 +295,7 @@ class Index(IndexReader):
                 self._forget_recent(histories[-1].time_ms - _RECENT_MS)
 
     def _add_lists(self, packed: Sequence[Packed]) -> list[Packed]:
-        """Return the blocks with their changes to the lists of ``unsettled.py``, and record ``subjects_from``."""
+        """Return the blocks with the records of ``unsettled.py`` and ``mentions.py``, and record ``subjects_from``."""
         if not all(each.has_subjects for each in packed):
             self._unsettled = None
             return list(packed)
@@ -303,7 +304,13 @@ class Index(IndexReader):
             self._unsettled = UnsettledLists(self, height, is_outdated=first == NEWEST)
         marks = ("subjects_from", min(first, height + 1)), ("subjects_until", packed[-1].height)
         self._writer.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", marks)
-        return list(map(self._unsettled.add_changes, packed))
+        completed = []
+        for each in packed:
+            records = core.read_records(each.parts.get(Table.INSTRUCTIONS, b""))
+            changed = decode_instructions([(key, row) for key, _, row in records if row is not None])
+            deleted = [key for key, _, row in records if row is None]
+            completed.append(with_mentions(self._unsettled.add_changes(each, changed, deleted), changed))
+        return completed
 
     def _write_records(self, histories: Sequence[History], packed: Sequence[Packed]) -> bool:
         """Write the blocks' packed records. Return whether the log was flushed."""

@@ -11,25 +11,25 @@ and the index derives them while it writes. A list may have too many instruction
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import fields, replace
+from dataclasses import replace
 from operator import itemgetter
 from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import queries
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Settlement
-from p2pledger.market.history.packed import UNSETTLED, Packed, decode_events
+from p2pledger.market.history.packed import UNSETTLED, Packed
 from p2pledger.market.holdings.due import DueKind, due_key
+from p2pledger.market.index.mentions import POSITIONS, StoredInstruction, decode_instructions
 from p2pledger.market.index.reader import IndexReader
 
 IN_TIME: Final = ("", "FUTU", "CYCL")
 """The reason codes of instructions that only wait for their settlement time."""
 _HINDERED: Final = b"\0"
 _FAILED: Final = b"\1"
-_POSITIONS: Final = {field.name: at for at, field in enumerate(fields(InstructionRow), 1)}
 _DECIDING: Final = "processing", "matched", "settlement", "reason", "participants", "affirmed", "is_principal"
-_STANDING: Final = itemgetter(*itemgetter(*_DECIDING)(_POSITIONS))
-_LOCKED, _DUE_MS, _DUE_KIND = itemgetter("irrevocable", "due_ms", "due_kind")(_POSITIONS)
+_STANDING: Final = itemgetter(*itemgetter(*_DECIDING)(POSITIONS))
+_LOCKED, _DUE_MS, _DUE_KIND = itemgetter("irrevocable", "due_ms", "due_kind")(POSITIONS)
 _MAX_STANDINGS: Final = 4_096
 
 
@@ -85,26 +85,25 @@ class UnsettledLists:
                 else:
                     self._keys[key[-32:]] = *self._keys.get(key[-32:], ()), key
         for page in index.pages(InstructionRow.table, height) if is_outdated else ():
-            self._update(page, lacks_past=True)
+            self._update(decode_instructions(page), lacks_past=True)
 
     @property
     def size(self) -> int:
         """An upper bound on the number of rows."""
         return 2 * len(self._keys)
 
-    def add_changes(self, packed: Packed) -> Packed:
-        """Return the next block's history with its changes to the lists."""
-        records = core.read_records(packed.parts.get(InstructionRow.table, b""))
-        self._update([(key, row) for key, _, row in records if row is not None])
-        for key in (key for key, _, row in records if row is None):
+    def add_changes(self, packed: Packed, changed: Sequence[StoredInstruction], deleted: Iterable[bytes]) -> Packed:
+        """Return the next block's history with the changes to the lists that follow from those of its instructions."""
+        self._update(changed)
+        for key in deleted:
             self._replace(key, ())
         changes, self._changes = sorted(self._changes.items()), {}
         listed = b"".join([core.pack_record(key, packed.height, row) for key, row in changes])
         return replace(packed, parts={**packed.parts, UNSETTLED: listed}) if listed else packed
 
-    def _update(self, rows: Sequence[tuple[bytes, bytes]], *, lacks_past: bool = False) -> None:
+    def _update(self, rows: Sequence[StoredInstruction], *, lacks_past: bool = False) -> None:
         """List these instructions as their rows say. If it ``lacks_past``, any locked trade may have failed."""
-        for (identifier, row), values in zip(rows, decode_events([row for _, row in rows]), strict=True):
+        for identifier, row, values in rows:
             is_locked = any(values[_LOCKED])
             standing = _STANDING(values), is_locked
             is_open, is_hindered, has_failed = self._verdicts.get(standing) or self._decide(standing, row)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain, islice
+from operator import itemgetter
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -23,13 +24,16 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.history.packed import OF_ACCOUNT
 from p2pledger.market.history.subjects import TRANSFORMED, security_keys
+from p2pledger.market.index.mentions import POSITIONS, decode_instructions
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.schema.properties import Role
 
 MAX_ACCOUNTS: Final = 2_000
 """A party with more accounts has so much of the market's business that reading all events is faster."""
+_SENDER_AND_ORIGIN: Final = itemgetter(POSITIONS["by"], POSITIONS["origin"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,15 +80,33 @@ def accounts_around(books: Books, account: bytes) -> set[bytes] | None:
 
 
 def venue_accounts(index: IndexReader, height: int) -> set[bytes] | None:
-    """Return at least the accounts that may instruct as a venue up to a height; None if the index cannot list them."""
+    """Return at least the accounts of the parties that are venues, or have been since the index's postings begin.
+
+    Return None if the index cannot list them.
+    """
     if height < index.postings_from:
         return None
     books, accounts = Books(index.at(height)), set[bytes]()
-    for party in index.keys_naming(Table.PARTIES, height, height, [encode(Role.VENUE.value)]):
+    for party in index.keys_naming(Table.PARTIES, _before_postings(index), height, [encode(Role.VENUE.value)]):
         if (own := accounts_around(books, party)) is None:
             return None
         accounts |= own
     return accounts
+
+
+def venue_senders(index: IndexReader, height: int) -> set[bytes] | None:
+    """Like ``venue_accounts``, and also the former venues whose instructions have outlasted their role."""
+    if (accounts := venue_accounts(index, height)) is None:
+        return None
+    for page in index.pages(Table.INSTRUCTIONS, _before_postings(index)):
+        senders = (_SENDER_AND_ORIGIN(each.values) for each in decode_instructions(page))
+        accounts.update(sender for sender, origin in senders if origin == Origin.VENUE)
+    return accounts
+
+
+def _before_postings(index: IndexReader) -> int:
+    """Return the height after which the index has the events of accounts."""
+    return max(index.base, index.postings_from - 1)
 
 
 def _central_counterparties(index: IndexReader, after: int, last: int) -> set[bytes]:

@@ -25,7 +25,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline, may_have_failed
-from p2pledger.oversight.reports.selection import select_accounts, venue_accounts
+from p2pledger.oversight.reports.selection import select_accounts, venue_senders
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.market.instructions import Origin
 
@@ -111,7 +111,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
 
 def _candidates(past: Past, read: Reading, instructions: Instructions, after: int) -> Iterator[tuple[Found, str]]:
     """Yield at least the venues' instructions that are open or ended above ``after``, with their last open status."""
-    accounts, among = venue_accounts(past.index, read.block.height), None
+    accounts, among = venue_senders(past.index, read.block.height), None
     if accounts is not None and read.has_indexes:
         among = [key for key, _ in read.candidates(OPEN_INSTRUCTIONS, InstructionRow, accounts)]
     yield from ((each, status(each.row)) for each in instructions.open(among))

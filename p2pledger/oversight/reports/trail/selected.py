@@ -1,10 +1,11 @@
 """Finds the blocks and rows in the trail of a party or a security, without reading the trades of others.
 
     part of the trail                    found by
-    instructions, legs and affirmations  the subject's status events, since the index began
+    instructions, legs and affirmations  the subject's status events and ``MENTIONED`` postings, since the index began
     holdings                             their keys
     the rows of all other tables         a search of their stored pages for the subject's identifiers
-    transactions                         the blocks of all these, of its events, and of its ``NAMED`` postings
+    transactions                         the blocks of all these, of its events, of its ``NAMED`` postings, and
+                                         the ``OPAQUE`` ones
 
 The result is a superset, from which ``evidence.py`` selects as it does from all changes of a block.
 """
@@ -22,7 +23,8 @@ from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.settlement.rows import InstructionRow, affirmation_key
 from p2pledger.market.history.marks import BOOKKEEPING, OF_INSTRUCTIONS
 from p2pledger.market.history.packed import NAMED, STATUS_EVENT
-from p2pledger.market.history.subjects import ISIN_BYTES
+from p2pledger.market.history.subjects import ISIN_BYTES, OPAQUE
+from p2pledger.market.index.mentions import mentioning
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.oversight.reports.selection import accounts_around, select_accounts, select_security, venue_accounts
 from p2pledger.oversight.reports.successors import made_from
@@ -71,6 +73,10 @@ def activity_of(index: IndexReader, subject: Subject, after: int, last: int) -> 
         for entry in block.read(slice(None)):
             if entry[1] == STATUS_EVENT and entry[2] == InstructionRow.table:
                 activity.instructions[entry[3]] = block.height
+    for count, (height, key) in enumerate(mentioning(index, subject.marks, start + 1, last), events + 1):
+        if count > _MAX_EVENTS:
+            return None
+        activity.instructions[key] = max(height, activity.instructions.get(key, 0))
     return activity
 
 
@@ -79,7 +85,8 @@ def selected_changes(
 ) -> Iterator[tuple[int, list[Place]]]:
     """Yield (height, changed rows) for each block above ``after`` that may belong to the subject's trail."""
     is_party = subject.kind == "party"
-    named = index.posted([NAMED + (mark if is_party else mark[:ISIN_BYTES]) for mark in subject.marks], after + 1, last)
+    keys = [NAMED + (mark if is_party else mark[:ISIN_BYTES]) for mark in subject.marks]
+    named = index.posted([*keys, OPAQUE], after + 1, last)
     blocks = defaultdict[int, list[Place]](list)
     blocks.update((height, []) for height in (*activity.heights, *(each.height for each in named)) if height > after)
     for table, prefixes in _prefixes(index, subject, activity, after, last):

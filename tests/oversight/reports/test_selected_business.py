@@ -1,0 +1,148 @@
+"""Rare business that an answer about one party must find, although it is in none of the subject's events."""
+
+from contextlib import closing, contextmanager
+from math import inf
+
+import pytest
+
+from p2pledger.market.index.past import Past
+from p2pledger.oversight.reports.trail.replay import evidence_of, replay, trail
+from p2pledger.oversight.reports.trail.steps import step_of
+from p2pledger.oversight.reports.trail.subject import subject_of
+from p2pledger.oversight.reports.venues import venue_times
+from p2pledger.primitives.applications.values import Account, encode_value
+from p2pledger.primitives.market.applications import CallApplication
+from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.parties import (
+    AccountKind,
+    OpenSubAccount,
+    RegisterAccount,
+    RegisterParty,
+    RoleNumber,
+    Tier,
+)
+from p2pledger.primitives.market.programs import CallProgram, DeployProgram
+from p2pledger.primitives.market.sides import build_side
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.web.read_context import ReadContext
+from tests.market.index.contents import small_runs
+from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
+from tests.market.market_world import CASH, SHARE, account
+from tests.market.walk.stage import opened
+
+ALICE, BOB, BROKER, COURT, CSDC, DAVE = map(account, ("alice", "bob", "broker", "court", "csdc", "dave"))
+VENUE = opened("loose-0")
+STOP_AT_ONCE = bytes.fromhex("60015ff3")
+"""Deploys a program whose only instruction is STOP."""
+
+
+class Market:
+    def __init__(self):
+        self.stage = stage = founded(*NETWORKS[2]).again()
+        stage.chain, stage.checked, self.today = list(stage.chain), False, stage.now_ms // DAY_MS
+
+    def do(self, operations, *signers, succeeds=True):
+        stage = self.stage
+        signed = stage.signed(operations, signers, account(signers[0]))
+        receipt = stage.block([(signed, operations)], stage.now_ms + 1_000).receipt(0)
+        assert receipt.succeeded == succeeds, receipt
+
+    def wait(self, days):
+        self.stage.block([], self.stage.now_ms + days * DAY_MS)
+        for _ in range(3):
+            self.stage.block([], self.stage.now_ms + 1)
+
+    def side(self, by, other, legs, reference=""):
+        days = {"trade_day": self.today, "settle_day": self.today + 1}
+        terms = {"calendar": "", "money": CASH, "market_tolerances": (), **days}
+        return build_side(by, other, legs, own_reference=f"S-{self.stage.salt}", common_reference=reference, **terms)
+
+    def set_roles_of_venue(self, *roles):
+        entry = RegisterParty(CSDC, VENUE, "Small Exchange", "5493001KJTIIGC8Y1R12", "CN", roles)
+        self.do([entry, *[SetVenue(CSDC, SHARE, VENUE, True)] * (RoleNumber.VENUE in roles)], "csdc", "loose-0")
+
+    def trade_at_venue(self, reference, days, buyer=BOB):
+        legs = Leg(ALICE, buyer, SHARE, 10), Leg(buyer, ALICE, CASH, 100)
+        terms = reference, self.today, self.today + days, "", 0, 2, legs
+        made = Instruct(VENUE, self.stage.salt.to_bytes(16), Origin.VENUE, b"", *terms)
+        self.do([made], "csdc", "loose-0")
+        return made
+
+    @contextmanager
+    def indexed(self, directory, base=0):
+        with closing(FedNode(directory, self.stage)) as node:
+            while node.height < len(node.chain):
+                node.finalise()
+                node.catch_up()
+            while base and node.index.prune(base):
+                pass
+            past = Past(node.genesis, NODE_KEY.public_key, node.finals, node.index)
+            yield ReadContext(past, node.height, until_s=inf, config=node.config)
+
+
+@pytest.fixture
+def market():
+    return Market()
+
+
+def require_whole_trail(context, kind, mark, last_block):
+    """Compare a trail with that from executing the blocks again, which has a step in ``last_block`` or later."""
+    read = context.read
+    subject = subject_of(read.books, kind, read.accounts(mark) if kind == "party" else [mark])
+    evidence = [found for block in replay(context.past, context.height) if (found := evidence_of(block, subject, read))]
+    assert evidence[-1].header.height >= last_block
+    assert list(trail(context.past, read, subject)) == [step_of(each, read.scope, subject) for each in evidence]
+
+
+@pytest.mark.parametrize("is_pruned", [False, True], ids=["whole index", "pruned after the withdrawal"])
+def test_a_venue_that_has_lost_its_role_stays_in_the_report(market, tmp_path, monkeypatch, is_pruned):
+    small_runs(monkeypatch)
+    monkeypatch.setattr("p2pledger.market.index.run_writer._SPARE_VERSIONS", 0)
+    monkeypatch.setattr("p2pledger.market.index.run_writer._VERSIONS_PER_ROW", 1)
+    market.set_roles_of_venue(RoleNumber.VENUE)
+    for made in market.trade_at_venue("T-1", 0), market.trade_at_venue("T-2", 30):
+        market.do([Affirm(made.id, each, made.digest) for each in (ALICE, BOB)], "alice", "bob")
+    market.wait(1)
+    for roles in [(RoleNumber.BROKER,), (RoleNumber.INVESTOR,)] * 20:  # The index rewrites its table of parties.
+        market.set_roles_of_venue(*roles)
+    base = market.stage.height * is_pruned
+    market.wait(0)
+    with market.indexed(tmp_path, base) as context:
+        [line] = [each for each in venue_times(context.past, context.read, base) if each.venue == "Small Exchange"]
+        assert (line.waiting, line.settled) == (1, 0 if is_pruned else 1)
+        if not is_pruned:
+            require_whole_trail(context, "party", VENUE, 0)
+
+
+@pytest.mark.parametrize("is_linked", [False, True], ids=["matched", "linked to a venue's trade"])
+def test_a_payees_trail_has_the_allocations_that_share_its_charge(market, tmp_path, is_linked):
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    funds = [OpenSubAccount(BROKER, bytes([at]) * 16, each) for at, each in enumerate((BOB, DAVE))]
+    market.do(funds, "broker")
+    legs = Leg(ALICE, BROKER, SHARE, 10), Leg(BROKER, ALICE, CASH, 100)
+    if is_linked:
+        market.set_roles_of_venue(RoleNumber.VENUE)
+        trade = market.trade_at_venue("T-1", 1, BROKER)
+        market.do([Affirm(trade.id, ALICE, trade.digest)], "alice")
+    else:
+        market.do([trade := market.side(ALICE, BROKER, legs, "T-1")], "alice")
+    market.do([market.side(BROKER, ALICE, (*legs, Leg(BROKER, COURT, CASH, 30)), "T-1")], "broker")
+    shares = tuple(Allocation(each.id, 5) for each in funds)
+    market.do([AllocateBlock(trade.id, BROKER, SHARE, shares, (ALICE,))], "broker", "alice")
+    allocated = market.stage.height
+    market.wait(2)
+    with market.indexed(tmp_path) as context:
+        require_whole_trail(context, "party", COURT, allocated + 1)
+
+
+def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path):
+    program = DeployProgram(BROKER, bytes(16), "Nothing", STOP_AT_ONCE, slots=1)
+    market.do([program, OpenChannel(BROKER, "notes")], "broker")
+    market.do([CallProgram(ALICE, program.id, bytes(4) + DAVE, 50_000)], "alice")
+    market.do([CallApplication(ALICE, "pay", encode_value({"to": Account(DAVE)}))], "alice", succeeds=False)
+    market.do([AppendEntry(BROKER, BROKER, "notes", b"about " + DAVE)], "broker")
+    with market.indexed(tmp_path) as context:
+        require_whole_trail(context, "party", DAVE, market.stage.height)
