@@ -6,11 +6,15 @@ from math import inf
 import pytest
 
 from p2pledger.market.index.past import Past
+from p2pledger.oversight.reports.exposure import exposures
+from p2pledger.oversight.reports.fails import fails
+from p2pledger.oversight.reports.trades import trades as settled_trades
 from p2pledger.oversight.reports.trail.replay import evidence_of, replay, trail
 from p2pledger.oversight.reports.trail.steps import step_of
 from p2pledger.oversight.reports.trail.subject import subject_of
 from p2pledger.oversight.reports.venues import venue_times
 from p2pledger.primitives.applications.values import Account, encode_value
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -27,6 +31,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.web.instructions import exceptions
 from p2pledger.services.web.read_context import ReadContext
 from tests.market.index.contents import small_runs
 from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
@@ -88,15 +93,17 @@ def market():
     return Market()
 
 
-def require_whole_trail(context, kind, mark, last_block):
+def require_whole_trail(context, kind, mark, last_block, after=0):
     """Compare a trail with that from executing the blocks again, which has a step in ``last_block`` or later."""
     read = context.read
     subject = subject_of(read.books, kind, read.accounts(mark) if kind == "party" else [mark])
-    evidence = [found for block in replay(context.past, context.height) if (found := evidence_of(block, subject, read))]
+    blocks = (block for block in replay(context.past, context.height) if block.header.height > after)
+    evidence = [found for block in blocks if (found := evidence_of(block, subject, read))]
     assert evidence[-1].header.height >= last_block
-    assert list(trail(context.past, read, subject)) == [step_of(each, read.scope, subject) for each in evidence]
+    assert list(trail(context.past, read, subject, after)) == [step_of(each, read.scope, subject) for each in evidence]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_pruned", [False, True], ids=["whole index", "pruned after the withdrawal"])
 def test_a_venue_that_has_lost_its_role_stays_in_the_report(market, tmp_path, monkeypatch, is_pruned):
     small_runs(monkeypatch)
@@ -146,3 +153,30 @@ def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path)
     market.do([AppendEntry(BROKER, BROKER, "notes", b"about " + DAVE)], "broker")
     with market.indexed(tmp_path) as context:
         require_whole_trail(context, "party", DAVE, market.stage.height)
+
+
+def test_a_pruned_index_selects_the_trades_that_were_open_at_its_first_height(market, tmp_path, monkeypatch):
+    small_runs(monkeypatch)
+    trades = []
+    for quantity in 10, 6_000, 7_000:  # Alice has 4,000.
+        legs = Leg(ALICE, BOB, SHARE, quantity), Leg(BOB, ALICE, CASH, 100)
+        market.do([side := market.side(ALICE, BOB, legs)], "alice")
+        market.do([market.side(BOB, ALICE, (*legs, Leg(BOB, COURT, CASH, 3)))], "bob")
+        trades.append(side.id)
+    market.wait(2)
+    base = market.stage.height
+    market.do([Issue(SHARE, ALICE, 2_500)], "issuer")
+    market.wait(1)
+    with market.indexed(tmp_path, base) as context:
+        past, read = context.past, context.read
+        assert past.index.base == base
+        assert {each.id: each.status for each in fails(past, read, base)} == {
+            trades[1]: "settled",
+            trades[2]: "failing",
+        }
+        assert [each.line.id for each in exceptions(context).lines] == [trades[2]]
+        for filters in {"party": BOB}, {"asset": SHARE}:
+            assert [each.id for each in settled_trades(past, read, base, **filters)] == [trades[1]]
+        assert [(each.debtor, each.trades) for each in exposures(read, asset=SHARE)] == [("alice", 7_000)]
+        for kind, mark in ("party", COURT), ("party", ALICE), ("instrument", SHARE):
+            require_whole_trail(context, kind, mark, base + 1, after=base)
