@@ -35,6 +35,7 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -116,7 +117,14 @@ class Silent:
         pass
 
 
-def source_of(release: str) -> Path:
+def require_python(python: str) -> str:
+    """Return the absolute path of an interpreter, or exit."""
+    if (found := shutil.which(python)) is None:
+        sys.exit(f"against_release: there is no {python}; run .ci/install, or give --release-python")
+    return str(Path(found).absolute())
+
+
+def source_of(release: str, python: str = sys.executable) -> Path:
     """The given folder, or that commit with an optimised core, built once below build/. The tests' builds use -O0."""
     if Path(release).is_dir():
         if Path(release).resolve().parent == (REPOSITORY / "build" / "released").resolve():
@@ -124,7 +132,9 @@ def source_of(release: str) -> Path:
         return Path(release).resolve()
     ask = ["git", "rev-parse", "--verify", "--end-of-options", f"{release}^{{commit}}"]
     commit = subprocess.run(ask, cwd=REPOSITORY, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
-    kept = REPOSITORY / "build" / "optimised" / commit
+    kept = (
+        REPOSITORY / "build" / "optimised" / (commit if python == sys.executable else f"{commit}-{Path(python).name}")
+    )
     if not kept.exists():
         echo(f"building {release}, once")
         kept.parent.mkdir(parents=True, exist_ok=True)
@@ -133,21 +143,22 @@ def source_of(release: str) -> Path:
             source.mkdir()
             packed = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, stdout=subprocess.PIPE, check=True)
             subprocess.run(["tar", "-x"], cwd=source, input=packed.stdout, check=True)
-            build = ["env", "P2PLEDGER_REQUIRE_CORE=1", sys.executable, "setup.py", "-q", "build_ext", "--inplace"]
+            build = ["env", "P2PLEDGER_REQUIRE_CORE=1", python, "setup.py", "-q", "build_ext", "--inplace"]
             subprocess.run(build, cwd=source, check=True)
             source.rename(kept)
     return kept.resolve()
 
 
-def python_in(source: Path, *arguments: str) -> list[str]:
+def python_in(source: Path, *arguments: str, python: str = sys.executable) -> list[str]:
     """A command whose interpreter imports p2pledger from ``source``, as do the nodes that it starts."""
-    return ["env", f"PYTHONPATH={source}", "PYTHONSAFEPATH=1", sys.executable, *arguments]
+    return ["env", f"PYTHONPATH={source}", "PYTHONSAFEPATH=1", python, *arguments]
 
 
-def core_of(source: Path) -> str:
+def core_of(source: Path, python: str = sys.executable) -> str:
     """Describe the core. Exit unless it is compiled and from ``source``, since the comparison would mean nothing."""
     program = "from p2pledger import core; print(core.__file__, core.compiled, core.description(), sep='\\n')"
-    output = subprocess.run(python_in(source, "-c", program), stdout=subprocess.PIPE, text=True, check=True).stdout
+    command = python_in(source, "-c", program, python=python)
+    output = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
     path, compiled, description = output.splitlines()
     if Path(path).resolve().parent.parent != source or compiled != "True":
         sys.exit(f"against_release: {source} holds no p2pledger with a compiled core")

@@ -3,9 +3,9 @@
     python benchmarks/bench_metering.py cost       processor time of a ticket's call and wake-up, against a release
     python benchmarks/bench_metering.py flood      latency on four validators; it needs an idle machine
 
-``cost`` runs the ticket example in release 0.7.0, which it builds once, and in this checkout, in alternating runs. Each
-side has its newest rules, so only ours meters. It must cost at most a tenth more. In ``flood`` the median must be at
-most 0.3 s.
+``cost`` runs the ticket example in release 0.7.0, which it builds once, and in this checkout, in alternating runs. The
+release runs in Python 3.11 (``--release-python``). Each side has its newest rules, so only ours meters. It must cost at
+most a tenth more. In ``flood`` the median must be at most 0.3 s.
 """
 
 from __future__ import annotations
@@ -21,12 +21,14 @@ from subprocess import PIPE, Popen
 from typing import Final
 
 import trio
-from against_release import REPOSITORY, core_of, python_in, source_of
+from against_release import REPOSITORY, core_of, python_in, require_python, source_of
 
 import p2pledger
 
 _MAX_COST_RATIO: Final = 1.1
 _MAX_MEDIAN_S: Final = 0.3
+_RELEASE_PYTHON: Final = str(REPOSITORY / "build/python3.11/bin/python3.11")
+"""The one that ``.ci/install`` provides."""
 _HEAVY: Final = """
 from p2pledger.application import Application, Context, transaction
 
@@ -42,12 +44,13 @@ _HEAVIEST: Final = {"rows": 990, "rounds": 30_000}
 """The arguments of a call that takes nearly all of its steps."""
 
 
-def measure_cost(release: str, runs: int) -> bool:
-    sources = source_of(release), REPOSITORY
-    for source in sources:
-        core_of(source)
+def measure_cost(release: str, release_python: str, runs: int) -> bool:
+    sides = (source_of(release, release_python), release_python), (REPOSITORY, sys.executable)
+    for source, python in sides:
+        core_of(source, python)
     with ExitStack() as stack:
-        commands = (python_in(source, str(Path(__file__).with_name("metering_worker.py"))) for source in sources)
+        script = str(Path(__file__).with_name("metering_worker.py"))
+        commands = (python_in(source, script, python=python) for source, python in sides)
         workers = [stack.enter_context(Popen(each, stdin=PIPE, stdout=PIPE, text=True)) for each in commands]
         rounds = [[run_once(worker) for worker in workers] for _ in range(1 + runs)][1:]  # The first warms up.
     ratios = []
@@ -106,13 +109,14 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="The cost of metering, and fairness between an application's callers.")
     parser.add_argument("what", choices=("cost", "flood"))
     parser.add_argument("--release", default="fe8463c5", help="for cost: a commit, or a folder with an optimised core")
+    parser.add_argument("--release-python", default=_RELEASE_PYTHON, help="an interpreter with the release's libraries")
     parser.add_argument("--runs", type=int, default=15, help="blocks of each kind, for cost")
     parser.add_argument("--validators", type=int, default=4)
     parser.add_argument("--in-flight", type=int, default=1_000, help="heavy calls that wait at any time")
     parser.add_argument("--seconds", type=float, default=20)
     options = parser.parse_args()
     if options.what == "cost":
-        return not measure_cost(options.release, options.runs)
+        return not measure_cost(options.release, require_python(options.release_python), options.runs)
     return not trio.run(measure_flood, options.validators, options.in_flight, options.seconds)
 
 

@@ -2,7 +2,7 @@
 
     python benchmarks/bench_trials.py [--in-flight 500]
 
-    release     release 0.7.0, which tries some calls in place
+    release     release 0.7.0 in Python 3.11 (--release-python), which tries some calls in place
     metered     this checkout, likewise
     unmetered   a version of rules 9, which tries the same calls in a worker
     library     a metered version that imports a library, which tries every call in a worker
@@ -28,6 +28,8 @@ import p2pledger
 from p2pledger.engine.system import child_pids, process_status
 
 _MAX_RATIO: Final = 1.1
+_RELEASE_PYTHON: Final = str(Path(__file__).parents[1] / "build/python3.11/bin/python3.11")
+"""The one that ``.ci/install`` provides. It also runs this file, whose syntax must therefore be that of Python 3.11."""
 _VERSIONS: Final = {"metered": (10, ""), "unmetered": (9, ""), "library": (10, "import difflib")}
 _SOURCE: Final = """
 from p2pledger.application import Application, Context, Reject, transaction
@@ -68,6 +70,7 @@ async def measure_call_us(version: str, calls: int, in_flight: int) -> float:
 def main() -> int:
     parser = argparse.ArgumentParser(description="The cost of trying an application's calls in a worker.")
     parser.add_argument("--release", default="fe8463c5", help="a commit, or a folder with an optimised core")
+    parser.add_argument("--release-python", default=_RELEASE_PYTHON, help="an interpreter with the release's libraries")
     parser.add_argument("--calls", type=int, default=5_000)
     parser.add_argument("--in-flight", type=int, default=500)
     parser.add_argument("--rounds", type=int, default=5)
@@ -76,10 +79,11 @@ def main() -> int:
     if options.only:
         print(trio.run(measure_call_us, options.only, options.calls, options.in_flight))
         return 0
-    from against_release import core_of, python_in, source_of
+    from against_release import core_of, python_in, require_python, source_of
 
-    core_of(source := source_of(options.release))
-    command = [*python_in(source, __file__), *sys.argv[1:], "--only", "unmetered"]
+    python = require_python(options.release_python)
+    core_of(source := source_of(options.release, python), python)
+    command = [*python_in(source, __file__, python=python), *sys.argv[1:], "--only", "unmetered"]
     runs_us: dict[str, list[float]] = {name: [] for name in ("release", *_VERSIONS)}
     for _ in range(options.rounds):
         runs_us["release"].append(float(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout))

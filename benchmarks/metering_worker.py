@@ -1,4 +1,4 @@
-"""One side of ``bench_metering.py cost``. It uses only calls that release 0.7.0 has too.
+"""One side of ``bench_metering.py cost``. It uses only calls that release 0.7.0 has, and the syntax of Python 3.11.
 
 For each line on stdin, it executes a block of ticket purchases and one of wake-ups. It prints the processor time of a
 call and of a wake-up, in microseconds.
