@@ -45,7 +45,6 @@ def test_the_package_and_its_examples_import_only_declared_packages():
     assert undeclared(importers("p2pledger", "examples"), EXTRAS.keys() - {"test", "dev"}) == {
         "pytest": ["p2pledger/pytest_plugin.py", "examples/service/test_service.py"],  # Only pytest loads them.
         "pydantic_core": ["p2pledger/primitives/applications/scalars.py"],  # In a hook that only pydantic calls.
-        "typing_extensions": ["p2pledger/primitives/applications/calls.py"],  # Only for type checkers.
         "fastapi": ["examples/service/payments_fastapi.py"],  # The guide says to install these.
         "pydantic": ["examples/service/payments_fastapi.py"],
         "flask": ["examples/service/payments_flask.py", "examples/service/test_service.py"],

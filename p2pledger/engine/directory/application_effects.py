@@ -18,7 +18,9 @@ from p2pledger.primitives.errors import InvalidInput
 
 _FILE_READER: Final = re.compile(r"open|.*\.read_(text|bytes)")
 _STOP: Final = Effect("stops its node", "a node takes it for its own", "Raise Reject", "KeyboardInterrupt MemoryError")
-_IMPORT: Final = Effect("loads code", "the hash does not cover that code", "Use import statements", "__import__")
+_IMPORT: Final = Effect(
+    "loads code", "the hash does not cover that code", "Use import statements", "__import__ __lazy_import__"
+)
 _HASH: Final = Effect("uses a hash of its process", "it differs between validators", "Use hashlib", "__hash__")
 _FLAGS: Final = Effect(
     "reads the flags of a global decimal context",
@@ -60,7 +62,7 @@ def _find_effects(nodes: list[ast.AST], own_modules: Collection[str]) -> Iterato
     for node in nodes:
         if isinstance(node, ast.Call) and _FILE_READER.fullmatch(called := _dotted_name(node.func)):
             yield node.lineno, called.lstrip("."), FILES
-        elif isinstance(node, ast.Name) and node.id == _IMPORT.names:
+        elif isinstance(node, ast.Name) and node.id in _IMPORT.names.split():
             yield node.lineno, node.id, _IMPORT
         elif isinstance(node, ast.Raise) and node.exc:
             raised = _dotted_name(node.exc.func if isinstance(node.exc, ast.Call) else node.exc)

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import ast
 import typing
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from datetime import datetime
 from enum import Enum, Flag
 from functools import cache, lru_cache
 from types import ModuleType, NoneType, UnionType
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, TypeAliasType, TypeVar
 
 from p2pledger.primitives.applications.records import is_record_class, read_record_class
 from p2pledger.primitives.applications.scalars import Account
@@ -85,8 +85,12 @@ def _type_of(annotation: Any, outer: tuple[type, ...], *, applies_constraints: b
         return ANY
     if isinstance(annotation, typing.NewType):
         return part(annotation.__supertype__)
-    if type(annotation).__name__ == "TypeAliasType":
-        return part(annotation.__value__)
+    if isinstance(annotation, TypeAliasType):
+        if any(each is annotation for each in _parts_of(annotation)):
+            raise TypeError(f"{annotation.__name__} contains itself")
+        return part(_value_of(annotation))
+    if isinstance(annotation, TypeVar) or isinstance(origin, TypeAliasType) or (inner and _is_record(origin)):
+        raise TypeError(f"{annotation!r:.80} is generic, so write a class or an alias for each type")
     if origin is Annotated:
         if not applies_constraints and any(type(each).__module__.startswith(_CONSTRAINT_PACKAGES) for each in inner):
             raise TypeError("a constraint applies only inside a pydantic model")
@@ -108,6 +112,31 @@ def _type_of(annotation: Any, outer: tuple[type, ...], *, applies_constraints: b
     if origin is None and isinstance(annotation, type):
         return _type_of_class(annotation, outer)
     raise TypeError("the only union is T | None" if origin in _UNIONS else f"{annotation!r:.80} is not supported")
+
+
+def _value_of(alias: TypeAliasType) -> object:
+    try:
+        return alias.__value__
+    except Exception as error:  # Python evaluates it only now.
+        raise TypeError(f"the alias {alias.__name__} cannot be read: {error}") from None
+
+
+def _parts_of(annotation: object) -> Iterator[object]:
+    """Yield the annotations inside one, at any depth and through aliases. Each alias is entered once."""
+    waiting, entered = [annotation], set()
+    parts: tuple[object, ...]
+    while waiting:
+        if isinstance(each := waiting.pop(), TypeAliasType):
+            parts = () if each in entered else (_value_of(each),)
+            entered.add(each)
+        else:
+            parts = (origin, *typing.get_args(each)) if (origin := typing.get_origin(each)) else ()
+        yield from parts
+        waiting += parts
+
+
+def _is_record(kind: object) -> bool:
+    return isinstance(kind, type) and is_record_class(kind)
 
 
 def _type_of_class(kind: type, outer: tuple[type, ...]) -> ValueType:
@@ -142,16 +171,13 @@ def result_type_of(annotation: object) -> ValueType:
     try:
         return type_of(annotation)
     except TypeError:
-        if _names_class(annotation):
+        if any(map(_promises_class, (annotation, *_parts_of(annotation)))):
             raise
         return ANY
 
 
-def _names_class(annotation: object) -> bool:
-    kind = typing.get_origin(annotation) or annotation
-    if isinstance(kind, type) and (issubclass(kind, Enum) or (is_record_class(kind) and not issubclass(kind, dict))):
-        return True
-    return any(map(_names_class, typing.get_args(annotation)))
+def _promises_class(kind: object) -> bool:
+    return isinstance(kind, type) and (issubclass(kind, Enum) or (is_record_class(kind) and not issubclass(kind, dict)))
 
 
 @cache

@@ -35,6 +35,7 @@ FILES: Final = Effect(
     "its hash does not cover files",
     "Put the data into a module, and report with ctx.emit",
     "builtins.open bz2.open codecs.open configparser dbm fileinput glob gzip.open io.FileIO io.open lzma.open "
+    "compression.bz2.open compression.gzip.open compression.lzma.open compression.zstd.open "
     "os.listdir os.open os.path os.scandir os.stat os.walk pathlib shelve shutil sqlite3 tempfile "
     + _pydantic_types("DirectoryPath FilePath NewPath SocketPath"),
 )
@@ -46,6 +47,8 @@ _EFFECTS: Final = (
         "Put a setting into a module, or into ctx.store",
         "ctypes dateutil.tz.tzlocal dotenv gc getpass locale os platform posix pydantic_settings resource signal "
         "sys.argv sys.executable sys.getrefcount sys.getsizeof sys.modules sys.platform sys.set_int_max_str_digits "
+        "profiling sys.abi_info sys.get_lazy_imports sys.lazy_modules sys.monitoring sys.remote_exec "
+        "sys.set_lazy_imports sys.set_lazy_imports_filter "
         "sys.setrecursionlimit sys.stdin time.altzone time.daylight time.timezone time.tzname tzlocal",
     ),
     Effect(
@@ -74,6 +77,7 @@ _EFFECTS: Final = (
         "Calls run one at a time and need no lock. For later work, use ctx.wake_at",
         "_thread asyncio concurrent multiprocessing queue sched subprocess threading trio",
     ),
+    Effect("builds a template string", "the size of one is not metered", "Use an f-string", "string.templatelib"),
     Effect(
         "uses the network",
         "each validator would send the request, and might get another answer",

@@ -250,8 +250,8 @@ def _describe(
         raise _bad_method(kind, name, "it must be a plain method, without async or yield")
     if len(name.encode()) > MAX_NAME_BYTES:
         raise _bad_method(kind, name, f"its name has more than {MAX_NAME_BYTES} bytes")
-    declared = list(inspect.signature(function).parameters.values())
     try:
+        declared = list(inspect.signature(function).parameters.values())
         hints = annotations_of(function, include_extras=is_metered)
     except Exception as error:
         raise _bad_method(kind, name, f"its annotations cannot be read: {error}") from None

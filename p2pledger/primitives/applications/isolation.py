@@ -4,7 +4,8 @@
     the stack that the caller has used          exactly ``STACK_LEVELS`` levels. The rest is filled with empty frames
     the levels that a library's caches save     at most ``MAX_CALL_DEPTH`` nested calls of the file's own functions,
                                                 so that its recursion ends far from the last level
-    the levels that a call of a builtin takes   no specialised instructions, which in Python 3.11 skip some levels
+    whether Python checks the limit at a frame  a check in each of the file's functions and generator expressions.
+                                                Some specialised instructions enter a frame without one
     the levels that the ledger's code takes     RecursionError before it enters that code with too few levels left
     the entries of ``functools`` caches         empty caches. A hit takes less stack than a miss
     the decimal context, and context variables  a copy of the decimal context that the file has set, and no variables
@@ -13,8 +14,7 @@
 RecursionError is therefore an ordinary exception of a method. MemoryError is not, since only this node may have met it.
 The file is compiled so that each ``try`` and ``with`` records one before it can be handled.
 
-Minor versions of Python count levels differently, so the genesis names one. From 3.12, recursion in C has a separate
-limit (``native_stack.py``).
+Recursion in C has a separate limit (``native_stack.py``).
 """
 
 from __future__ import annotations
@@ -24,8 +24,10 @@ import builtins
 import contextvars
 import decimal
 import functools
+import itertools
+import operator
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import FrameType, ModuleType
 from typing import Any, Final
 
@@ -39,31 +41,17 @@ from p2pledger.primitives.applications.warning_filter import ignore_warnings
 from p2pledger.primitives.errors import InvalidInput
 
 STACK_LEVELS: Final = 400
-"""The levels of a method. Each Python frame takes one, and in Python 3.11 so do most calls in C."""
+"""The levels of a method. Each Python frame takes one."""
 _START_LEVELS: Final = STACK_LEVELS - 1
 """The levels at which a run starts. Results under rules version 9 depend on the exact number that a method finds."""
 LEDGER_LEVELS: Final = 80
 """The levels that must be left for a call of the context or the store."""
 MAX_CALL_DEPTH: Final = 50
 """The nested calls of the file's own functions, including the method."""
-_INLINED: Final = frozenset({"<listcomp>", "<dictcomp>", "<setcomp>"})
-"""These have frames only before Python 3.12."""
-_COUNTS_C_CALLS: Final = sys.version_info < (3, 12)
-_LEDGER_PROBE: Final[Any] = functools.reduce(lambda inner, _: (inner,), range(LEDGER_LEVELS), tuple[Any, ...]())
-_TOO_LOW: Final = (1,)
-_NO_PROFILE: Final[Any] = getattr
-"""A profile function in C that records nothing. While one is set, Python 3.11 uses no specialised instructions.
-
-It belongs to one thread. The trace function stays free for debuggers and coverage tools.
-"""
-_require_ledger_levels: Final = functools.partial(isinstance, None, _LEDGER_PROBE)
-"""Each nested tuple takes a level in Python 3.11. This is faster than reading the depth."""
-_current_profile: Final = functools.partial(sys.getprofile)
-_allow_specialising: Final = functools.partial(sys.setprofile, None)
-_forbid_specialising: Final = functools.partial(sys.setprofile, _NO_PROFILE)
-"""These four are partials because Python reports each direct call of a builtin to the profile function, twice."""
 _DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
+_CHAIN_GUARD: Final = "__p2pledger_chain__"
+"""It is ``islice``. A generator that is resumed from C always checks the limit on recursion."""
 _VERSION_MARK: Final = "__p2pledger_version__"
 """A global variable that is equal in all modules of one version."""
 OwnImporter = Callable[[str, Sequence[str], int], ModuleType | None]
@@ -89,7 +77,7 @@ class StackUnavailable(RecursionError):
 
 def _levels_left() -> int:
     try:
-        sys.setrecursionlimit(*_TOO_LOW)  # Only this error tells the depth. A call with * is never specialised.
+        sys.setrecursionlimit(1)  # Only this error tells the depth.
     except RecursionError as error:
         if depth := error.args[0].partition("recursion depth ")[2].partition(":")[0]:
             return sys.getrecursionlimit() - int(depth) if depth.isdigit() else 0
@@ -110,29 +98,21 @@ def _descend[T](levels: int, function: Callable[[], T]) -> T:
 def ledger_entry[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function of the ledger that a method calls. It raises RecursionError without ``LEDGER_LEVELS``.
 
-    The ledger's own need depends on its core and its caches. With this reserve it never matters, so the ledger's code
-    can also use specialised instructions, which are faster.
+    The ledger's own need depends on its core and its caches. With this reserve it never matters.
 
     The ledger's prices assume arguments within its limits. So a method pays for reading those that are refused.
     """
 
     @functools.wraps(function)
     def enter(*arguments: P.args, **options: P.kwargs) -> T:
-        if _COUNTS_C_CALLS:
-            _require_ledger_levels()
-        elif _levels_left() < LEDGER_LEVELS:
+        if _levels_left() < LEDGER_LEVELS:
             raise RecursionError("maximum recursion depth exceeded")
-        if has_profile := _current_profile() is _NO_PROFILE:
-            _allow_specialising()
         try:
             return function(*arguments, **options)
         except InvalidInput, TypeError, ValueError:
             if meter := active_meter():
                 meter.spend(reading_steps((arguments, options), meter.left))
             raise
-        finally:
-            if has_profile:
-                _forbid_specialising()
 
     return enter
 
@@ -155,20 +135,11 @@ def run_isolated[T](
         ACTIVE_METER.set(meter)
         decimal.setcontext(arithmetic.copy())
         ignore_warnings()
-        if needs_profile := _COUNTS_C_CALLS and _current_profile() is None:  # A profiler also turns specialisation off.
-            _forbid_specialising()
         try:
             return function(*arguments, **options)
         finally:
-            try:
-                if meter is not None and meter.generators:
-                    meter.close_generators()
-            finally:
-                if needs_profile:
-                    # Python removes a profile function that finds the stack full. What has run since does not count.
-                    if _current_profile() is None:
-                        raise RecursionError("maximum recursion depth exceeded")
-                    _allow_specialising()
+            if meter is not None and meter.generators:
+                meter.close_generators()
 
     try:
         return contextvars.Context().run(call_with_stack, _START_LEVELS, start)
@@ -191,18 +162,39 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
             node.body.insert(ast.get_docstring(node) is not None, ast.Expr(_call_of(_DEPTH_GUARD)))
         elif isinstance(node, ast.Lambda):
             node.body = ast.BoolOp(ast.Or(), [_call_of(_DEPTH_GUARD), node.body])
+        elif isinstance(node, ast.GeneratorExp):
+            for clause in node.generators:
+                if not clause.is_async:
+                    clause.iter = _call_of(_CHAIN_GUARD, clause.iter, ast.Constant(None))
     code = compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True, optimize=0)
-    guards = {_DEPTH_GUARD: _check_call_depth, _MEMORY_GUARD: _record_memory_error, "print": print_safely, **GUARDS}
+    guards: dict[str, object] = {
+        _CHAIN_GUARD: itertools.islice,
+        _DEPTH_GUARD: _check_call_depth,
+        _MEMORY_GUARD: _record_memory_error,
+        "print": print_safely,
+        **GUARDS,
+    }
     if is_metered:
         guards["open"] = StandIn("open", FILES)
+    else:
+        guards["sum"] = _sum_in_order
     importer = functools.partial(_import, import_own, is_metered)
-    vars(module)["__builtins__"] = vars(builtins) | {"__import__": importer} | guards
+    # A lazy import happens at once. Otherwise the first call in each process would load the module.
+    vars(module)["__builtins__"] = vars(builtins) | {"__import__": importer, "__lazy_import__": importer} | guards
     vars(module)[_VERSION_MARK] = module.__name__.partition(".")[0]
     exec(code, vars(module))
 
 
-def _call_of(name: str) -> ast.Call:
-    return ast.Call(ast.Name(name, ast.Load()), [], [])
+def _sum_in_order(items: Iterable[Any], /, start: Any = 0) -> Any:
+    """Stand in for ``sum`` as rules version 9 has it, which rounds after each addition of a float.
+
+    The built-in compensates for that rounding, and so gives other results than in release 0.7.0.
+    """
+    return functools.reduce(operator.add, items, sum((), start))  # The built-in refuses a text as the start.
+
+
+def _call_of(name: str, *arguments: ast.expr) -> ast.Call:
+    return ast.Call(ast.Name(name, ast.Load()), list(arguments), [])
 
 
 def _check_call_depth() -> None:
@@ -214,7 +206,7 @@ def _check_call_depth() -> None:
     frame: FrameType | None = sys._getframe(1)
     depth = 0
     while frame is not None and frame.f_code is not _descend.__code__:
-        depth += _VERSION_MARK in frame.f_globals and frame.f_code.co_name not in _INLINED
+        depth += _VERSION_MARK in frame.f_globals
         frame = frame.f_back
     if depth > MAX_CALL_DEPTH and _run.get(None) is not None:
         raise RecursionError(f"the calls are nested more than {MAX_CALL_DEPTH} deep")

@@ -282,7 +282,7 @@ class DictType(ValueType):
         self._key_text = type(key.values[0]).__name__ if isinstance(key, Choice) else key.text
 
     def to_plain(self, value: Any, convert: Convert = None) -> Any:
-        if not isinstance(value, dict):
+        if not isinstance(value, dict | frozendict):
             raise TypeMismatch
         _spend(2 * len(value))
         items = {
@@ -353,7 +353,7 @@ class Record(ValueType):
         """Return the fields of a dict or of another class's record, if their names are right."""
         if self._class is not None and not isinstance(value, self._class):
             raise TypeMismatch(f"must be a {self.name}, not a {type(value).__name__}")
-        if (given := value if isinstance(value, dict) else fields_of_record(value)) is None:
+        if (given := value if isinstance(value, dict | frozendict) else fields_of_record(value)) is None:
             raise TypeMismatch
         for name in given:
             if name not in self.fields:

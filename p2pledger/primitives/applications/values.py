@@ -108,7 +108,7 @@ def _convert(value: Any, depth: int, meter: Meter | None) -> object:
         return tuple.__new__(msgpack.ExtType, extension)
     if (fields := fields_of_record(value)) is not None:
         value = fields
-    if isinstance(value, dict):
+    if isinstance(value, dict | frozendict):
         _require_depth(depth)
         items = {base_scalar(name): each for name, each in value.items()}
         for name in items:

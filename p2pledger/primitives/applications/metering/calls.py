@@ -50,15 +50,15 @@ _SELF_METERED: Final = ("p2pledger.", "p2pledger_")
 """The beginnings of the names of the ledger's modules, and of an application's."""
 _PYTHON_FUNCTIONS: Final = (FunctionType, MethodType)
 _FREE: Final = _names(
-    builtins="bool breakpoint callable dir getattr globals hasattr isinstance issubclass len locals range slice "
-    "super type vars",
+    builtins="bool breakpoint callable dir getattr globals hasattr isinstance issubclass len locals range sentinel "
+    "slice super type vars",
     bisect="bisect_left bisect_right",
     collections="namedtuple",
     typing="cast",
 )
 """These take constant time, or read their caller's frame."""
 _COPYING: Final = _names(
-    builtins="all any dict enumerate filter list map reversed tuple zip",
+    builtins="all any dict enumerate filter frozendict list map reversed tuple zip",
     collections="OrderedDict defaultdict deque",
     copy="copy",
     dataclasses="replace",
@@ -68,16 +68,16 @@ _COPYING: Final = _names(
 _CHANGING: Final = _names(
     builtins="delattr next setattr",
     bisect="insort_left insort_right",
-    heapq="heapify heappop heappush heappushpop heapreplace",
+    heapq="heapify heappop heappush heappushpop heapreplace "
+    "heapify_max heappop_max heappush_max heappushpop_max heapreplace_max",
     operator="delitem iadd iconcat ior setitem",
 )
 """These change their first argument, and read little of it."""
-_SELECTING: Final = _names(builtins="max min next", heapq="heappop heappushpop heapreplace", operator="getitem") | {
-    "choice",
-    "get",
-    "pop",
-    "setdefault",
-}
+_SELECTING: Final = _names(
+    builtins="max min next",
+    heapq="heappop heappushpop heapreplace heappop_max heappushpop_max heapreplace_max",
+    operator="getitem",
+) | {"choice", "get", "pop", "setdefault"}
 """These return an existing item. A sorted copy of a set would lose the changes that are then made to it."""
 _UNBOUNDED: Final = _names(
     itertools="combinations combinations_with_replacement count cycle permutations product repeat"
@@ -139,6 +139,7 @@ _CHECKED_WHILE_LOADING: Final = {
     *_FORMATTING,
     "random.Random",
     "timestamp",
+    "uuid.uuid8",
 }
 _REFUSALS: Final = {
     **dict.fromkeys(_names(time="sleep", builtins="input"), "would hold up every block: use ctx.wake_at"),
@@ -152,10 +153,10 @@ _PARTIAL_METHODS: Final = frozenset("choice endswith extend extendleft insert st
 """These read little of their receiver."""
 _CHANGING_METHODS: Final = frozenset(
     "__delattr__ __delitem__ __setattr__ __setitem__ add append appendleft clear difference_update discard extend "  # noqa: SIM905
-    "extendleft insert intersection_update move_to_end pop popitem popleft put remove reverse rotate setdefault sort "
-    "subtract symmetric_difference_update update".split()
+    "extendleft insert intersection_update move_to_end pop popitem popleft put remove resize reverse rotate setdefault "
+    "sort subtract symmetric_difference_update take_bytes update".split()
 )
-_CONTAINERS: Final = (dict, list, set, deque)
+_CONTAINERS: Final = (dict, frozendict, list, set, deque)
 _BUILT_FROM_ITEMS: Final = (*_CONTAINERS, tuple, frozenset, *TEXTS)
 _PATTERN_FUNCTIONS: Final = {
     **dict.fromkeys(("findall", "finditer", "fullmatch", "match", "prefixmatch", "search", "split"), 1),
@@ -168,7 +169,7 @@ _SHARED_RANDOM: Final = random.__self__  # type: ignore[attr-defined]
 def guard_call(function: Any) -> Any:
     """Return the function that the application calls in place of this one."""
     if type(function) in _PYTHON_FUNCTIONS and f"{function.__module__}"[:10] in _SELF_METERED:
-        return function  # This most frequent case calls no C, which is slow while a method runs in Python 3.11.
+        return function  # The most frequent case.
     if type(function) is type and function.__base__ is object and f"{function.__module__}"[:10] in _SELF_METERED:
         return functools.partial(_construct, function) if is_model(function) else function  # Most dataclasses.
     if isinstance(function, type) and function.__init__ is Random.__init__:  # type: ignore[misc]
@@ -314,6 +315,8 @@ def _require_repeatable(receiver: Any, name: str, arguments: list[Any], options:
         why = _READS_CLOCK
     elif _uses_local_zone(receiver, name, arguments, options):
         why = _READS_ZONE
+    elif name == "uuid.uuid8" and sum(each is not None for each in (*arguments, *options.values())) < 3:
+        why = "differs between validators unless it gets all three numbers"
     if why:
         raise RuntimeError(f"{name.rpartition('.')[2]}() {why}")
     takes_seed = name == "random.Random" or (name in ("__init__", "seed") and isinstance(receiver, Random))

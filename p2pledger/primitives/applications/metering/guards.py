@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import operator
 from collections.abc import Callable, Iterator, Mapping
+from fractions import Fraction
 from typing import Any, Final
 
 from p2pledger.primitives.applications.metering import prices
@@ -12,13 +13,13 @@ from p2pledger.primitives.applications.metering.addresses import require_no_addr
 from p2pledger.primitives.applications.metering.calls import guard_call, require_writable, uncounted
 from p2pledger.primitives.applications.metering.meter import active_meter, state_error
 from p2pledger.primitives.applications.metering.sets import public_type, with_order
-from p2pledger.primitives.applications.metering.sizes import KEY_VIEWS, SETS, copying_steps, reading_steps
+from p2pledger.primitives.applications.metering.sizes import KEY_VIEWS, MAPPINGS, SETS, copying_steps, reading_steps
 
 _SMALL: Final = 2**255
 """Integers below this take no steps to read."""
 _NEGATIVE_SMALL: Final = -_SMALL
 _OPERATOR_STEPS: Final = 5
-_HASHED: Final = (dict, *SETS, *KEY_VIEWS)
+_HASHED: Final = (*MAPPINGS, *SETS, *KEY_VIEWS)
 _CONVERSIONS: Final[Mapping[int, Callable[[object], str]]] = {ord("a"): ascii, ord("r"): repr, ord("s"): str}
 
 
@@ -47,6 +48,8 @@ def _format(value: Any, conversion: int, spec: str = "") -> str:
     """Format a value in an f-string. ``conversion`` is as in ``ast.FormattedValue``."""
     if meter := active_meter():
         meter.spend(reading_steps(value, meter.left))
+        if spec and type(value) is Fraction:
+            meter.spend(prices.price_format(value, spec))
     text = f"{_CONVERSIONS[conversion](with_order(value)) if conversion > 0 else with_order(value):{spec}}"
     if type(value) is not str and type(value) is not int:
         require_no_address(text, value)

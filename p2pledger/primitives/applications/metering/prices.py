@@ -77,9 +77,10 @@ def price_remainder(left: Any, right: Any) -> int:
     return len(left) + width // CHARACTERS_PER_STEP + reading_steps(right, _MAX_COUNTED)
 
 
-def price_format(_: object, spec: str = "") -> int:
-    """Price the width and the precision in a format specification."""
-    return sum(map(int, _NUMBER.findall(spec))) // CHARACTERS_PER_STEP
+def price_format(value: object, spec: str = "") -> int:
+    """Price the width and the precision in a format specification. A fraction computes all of those digits."""
+    length = sum(map(int, _NUMBER.findall(spec)))
+    return length // CHARACTERS_PER_STEP + (steps_of_digits(length) if type(value) is Fraction else 0)
 
 
 def price_search(items: Any, item: object, *_: object) -> int:
@@ -145,6 +146,7 @@ FUNCTION_PRICES: Final[Mapping[str, Callable[..., int]]] = {
     "fractions.Fraction": _price_fraction,
     "hashlib.pbkdf2_hmac": _price_key_derivation,
     "hashlib.scrypt": lambda *_, n, r, p, **__: abs(n * r * p) * _HASH_ROUND_STEPS,
+    "itertools.batched": _price_count,
     "itertools.combinations": _price_count,
     "itertools.combinations_with_replacement": _price_count,
     "itertools.permutations": _price_count,
@@ -171,6 +173,7 @@ METHOD_PRICES: Final[Mapping[str, Callable[..., int]]] = {
     "expandtabs": lambda text, tabsize=8: len(text) * _price_length(tabsize),
     "join": lambda separator, items: len(separator) * len(items) // CHARACTERS_PER_STEP,
     "replace": _price_replacing,
+    "resize": _price_length,
     "sort": _price_sorting,
     "to_bytes": lambda _, *arguments, **options: _price_length(*arguments, **options),
     "zfill": _price_length,

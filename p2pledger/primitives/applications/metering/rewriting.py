@@ -169,8 +169,12 @@ class _Rewriter(ast.NodeTransformer):
     def _visit_clauses(self, node: Any, index: int) -> None:
         """Rewrite a comprehension from one of its ``for`` clauses on. Each pays in a first condition."""
         if index == len(node.generators):
-            for field in ("key", "value") if isinstance(node, ast.DictComp) else ("elt",):
-                setattr(node, field, self.visit(getattr(node, field)))
+            if not isinstance(node, ast.DictComp):
+                node.elt = self.visit(node.elt)
+            elif node.value is None:  # As in {**row for row in rows}.
+                node.key = self._wrap("copy", self.visit(node.key))
+            else:
+                node.key, node.value = self.visit(node.key), self.visit(node.value)
             return
         clause = node.generators[index]
         clause.iter = self._wrap("iterate", self.visit(clause.iter))
@@ -252,6 +256,9 @@ class _Rewriter(ast.NodeTransformer):
             spec = self._wrap("format_spec", spec)
         text = _guard("format", node.value, ast.Constant(node.conversion), spec, at=node.value)
         return ast.copy_location(ast.FormattedValue(text, -1, None), node)
+
+    def visit_TemplateStr(self, node: ast.TemplateStr) -> ast.AST:
+        raise SyntaxError(f"the template string in line {node.lineno} cannot be metered: use an f-string")
 
     def visit_Subscript(self, node: ast.Subscript | ast.Attribute) -> ast.AST:
         self.generic_visit(node)

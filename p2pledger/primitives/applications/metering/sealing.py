@@ -11,6 +11,7 @@ import gc
 import io
 from collections import ChainMap, UserDict, UserList, defaultdict, deque
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from types import (
     BuiltinMethodType,
     CellType,
@@ -21,17 +22,19 @@ from types import (
     ModuleType,
     SimpleNamespace,
 )
-from typing import Any, Final
+from typing import Any, Final, TypeAliasType, TypeVar
 
 from p2pledger.primitives.applications.metering.meter import Sealed, active_meter, state_error
 
 _UNSEALED: Final = (str, bytes, int, float, type(None), ModuleType, io.IOBase)
 """Values that cannot change, modules, which the guards know by their type, and streams such as ``sys.stderr``."""
 _HOLDERS: Final = (
-    *(dict, list, tuple, set, frozenset, deque, ChainMap, UserDict, UserList, MappingProxyType, SimpleNamespace),
+    *(dict, frozendict, list, tuple, set, frozenset),
+    *(deque, ChainMap, UserDict, UserList, MappingProxyType, SimpleNamespace),
     *(BuiltinMethodType, MethodType, MethodWrapperType),
     *(CellType, staticmethod, classmethod, property, functools.partial),
 )
+_DEFERRED: Final = "__annotations__", "__bound__", "__constraints__", "__default__", "__type_params__", "__value__"
 
 
 def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
@@ -50,11 +53,15 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
         if isinstance(value, type):
             if value.__module__ in namespaces:
                 _hide_addresses(value)
+                waiting += [(name, each) for each in _evaluate_deferred(value)]
                 waiting += [(f"{value.__name__}.{key}", each) for key, each in vars(value).items()]
         elif isinstance(value, FunctionType):
             if value.__module__ in namespaces:
                 parts = value.__defaults__, value.__kwdefaults__, value.__closure__, vars(value)
+                waiting += [(name, each) for each in _evaluate_deferred(value)]
                 waiting += [(f"a default or a variable of {value.__name__}", each) for each in parts]
+        elif isinstance(value, TypeAliasType | TypeVar):
+            waiting += [(name, each) for each in _evaluate_deferred(value)]
         elif type(value) is functools.cached_property:
             value.__class__ = _UnsealedCachedProperty
         elif isinstance(value, _HOLDERS) or is_own:
@@ -63,6 +70,18 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
                     value.default_factory = functools.partial(_create_default, name, factory)
             waiting += [(name, each) for each in (getattr(value, "__dict__", None), *gc.get_referents(value))]
     return sealed
+
+
+def _evaluate_deferred(value: object) -> list[object]:
+    """Return the annotations, the aliased type and the like, which Python evaluates on their first use.
+
+    Only the first call in each process would otherwise pay for their steps.
+    """
+    found = []
+    for attribute in _DEFERRED:
+        with suppress(Exception):  # Such as a name under TYPE_CHECKING. Then each use evaluates it, and fails alike.
+            found.append(getattr(value, attribute))
+    return found
 
 
 def _hide_addresses(kind: Any) -> None:

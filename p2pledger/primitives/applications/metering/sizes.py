@@ -20,10 +20,11 @@ from p2pledger.primitives.applications.scalars import Account
 
 TEXTS: Final = (str, bytes, bytearray)
 SETS: Final = (set, frozenset)
+MAPPINGS: Final = (dict, frozendict)
 CHARACTERS_PER_STEP: Final = 16
 COLLECTION_STEPS: Final = 8
 KEY_VIEWS: Final[tuple[type, ...]] = (type({}.keys()), type({}.items()))
-_COLLECTIONS: Final[tuple[type, ...]] = (list, tuple, dict, deque, *SETS, *KEY_VIEWS, type({}.values()))
+_COLLECTIONS: Final[tuple[type, ...]] = (list, tuple, *MAPPINGS, deque, *SETS, *KEY_VIEWS, type({}.values()))
 _SET_ITEM_STEPS: Final = 4
 """A set is sorted each time that it is read."""
 _RECORD_STEPS: Final = 16
@@ -95,7 +96,7 @@ def comparing_steps(value: object) -> int:
     """Return the steps that stand for the uncounted runs of an object's own ``__eq__`` and the like; 0 without any."""
     kind = type(value)
     for base in () if kind in _BUILT_IN else kind.__mro__:
-        if f"{base.__module__}"[:10] == _OWN_MODULES:  # It calls no C, which is slow in a method in Python 3.11.
+        if f"{base.__module__}"[:10] == _OWN_MODULES:
             members = base.__dict__
             for name in members.keys() & _COMPARISONS:
                 if hasattr(members[name], UNCOUNTED_MARK):
@@ -152,9 +153,10 @@ def _item_steps(collection: Any) -> int:
 
 def _iterate_raw(collection: Any) -> Iterator[Any]:
     """Return a collection's items without running a subclass's code. The order of a set does not affect a sum."""
-    if isinstance(collection, dict):
-        return chain(dict.keys(collection), dict.values(collection))
-    items: Iterator[Any] = _base_of(collection).__iter__(collection)
+    base = _base_of(collection)
+    if base in MAPPINGS:
+        return chain(base.keys(collection), base.values(collection))
+    items: Iterator[Any] = base.__iter__(collection)
     return items
 
 
@@ -170,6 +172,8 @@ def _scalar_steps(value: object) -> int:
         return steps_of_bits(value.bit_length())
     if isinstance(value, Decimal):
         return steps_of_digits(abs(value.adjusted()))
+    if type(value) is memoryview:
+        return value.nbytes // CHARACTERS_PER_STEP
     if type(value) is range:
         return max(0, (value.stop - value.start) // value.step)
     if type(value) is Fraction:

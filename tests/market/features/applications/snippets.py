@@ -10,6 +10,8 @@ from decimal import Decimal
 CACHE, SEEN, NESTED = {}, set(), {"rates": [1, 2]}
 BIDS, COUNTER, DICE = collections.defaultdict(list), itertools.count(), random.Random(1)
 ROLES, RATE, total = {"venue", "bank", "broker", "issuer"}, Decimal("1.5"), 0
+FEES, MISSING = frozendict(bank=[1], venue=[2]), sentinel("MISSING")
+BUFFER = bytearray(b"ab")
 ISIN = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
 
 
@@ -233,6 +235,11 @@ ORDINARY = [
     "class Seated:\n    def __len__(self):\n        return sum(seat in ctx.store for seat in range(3 * n))\nreturn [len(Seated()), list(map(len, [Shelf(), 'ab']))]",
     "row = dict(key=int, func=len)\nrow.update(key=str)\nreturn [row['key'] is str, row['func'] is len, functools.partial(dict, key=int)()['key'] is int]",
     "for cell in range(990):\n    ctx.store['cell', cell] = {'colour': n, 'cell': cell + 1}",
+    "rows = [{'a': 1}, {'b': 2}]\nreturn [[*row for row in rows], {**row for row in rows}, sum((*row.values() for row in rows))]",
+    "fees = FEES | {'agent': [n]}\nreturn [dict(fees), 'bank' in fees, fees.get('x', MISSING) is MISSING, str(MISSING), frozendict(a=1) in {frozendict(a=1)}]",
+    "heap = [1, 3]\nheapq.heapify_max(heap)\nheapq.heappush_max(heap, 2)\nreturn [heapq.heappop_max(heap), list(itertools.batched('abc', 2)), math.sumprod([1, 2], [3, n])]",
+    "return [functools.partial(divmod, functools.Placeholder, 7)(n), copy.replace(Point(1), x=2).x, str(uuid.uuid8(1, 2, c=3)), f'{fractions.Fraction(n, 3):.2f}']",
+    "type Pair[T] = tuple[T, T]\ndef first[T](pair: Pair[T]) -> T:\n    return pair[0]\nreturn [first((n, 1)), bool(re.prefixmatch('a+', 'aab'))]",
 ]
 """Each gives the same result with and without metering."""
 
@@ -248,6 +255,10 @@ ORDERED = {
     f"tags = Tags({WORDS})\nreturn [tags.pop() for _ in range(8)]": SORTED_WORDS,
     f"return list(Seats(max([Tags({WORDS})])))": SORTED_WORDS,
     "return re.sub(r'<\\w+\\.', '<', f'{Bid(1)} {[Child(1)]}')": "<Bid object> [<Child object>]",
+    f"return list({{*words for words in [{WORDS}]}})": SORTED_WORDS,
+    f"return [*words for words in [Tags({WORDS})]]": SORTED_WORDS,
+    f"return list(frozendict.fromkeys(Tags({WORDS})))": SORTED_WORDS,
+    "ctx.store['fees'] = FEES\nreturn [ctx.store['fees'], FEES]": [{"bank": [1], "venue": [2]}] * 2,
     "return str([ROLES])": "[{'bank', 'broker', 'issuer', 'venue'}]",
     "return [each.name for each in set(Colour)]": ["BLUE", "GREEN", "RED"],
     "return [each.name for each in {Point(2, 'a'), Point(1, 'c'), Point(1, 'b')}]": ["b", "c", "a"],
@@ -332,6 +343,19 @@ ENDLESS = [
     "Row(range(n // 10**7))",
     "Blob(n // 10**6)",
     "class Slow:\n    def __eq__(self, other):\n        while True: pass\nSlow() == 1",
+    "[*range(n) for _ in 'a']",
+    "max((*range(n) for _ in 'a'))",
+    "row = dict.fromkeys(range(9_000))\n{**row for _ in range(9_000)}",
+    "row = frozendict.fromkeys(range(9_000))\nfor _ in range(9_000): row | row",
+    "x = 1\nfor _ in range(60): x = frozendict(a=x, b=x)\nstr(x)",
+    "class Fees(frozendict): pass\nrow = dict.fromkeys(range(9_000))\nfor _ in range(9_000): Fees(row)",
+    "bytearray().resize(n)",
+    "next(itertools.batched('a', n))",
+    "view = memoryview(bytes(10**6))\nfor _ in range(2_000): view.count(1)",
+    "f'{fractions.Fraction(1, 3):.{n // 10**7}f}'",
+    "re.prefixmatch('(a+)+$', 'a' * 60 + '!')",
+    "re.compile('(a+)+$').prefixmatch('a' * 60 + '!')",
+    "import math.integer\nmath.integer.factorial(n)",
 ]
 """With a large ``n``, each would take minutes, or all the memory."""
 
@@ -365,6 +389,10 @@ STATEFUL = [
     "SHARED.tags.add(1)",
     "setattr(SHARED, 'count', 1)",
     "json.count = 1",
+    "FEES['bank'].append(3)",
+    "heapq.heappush_max(NESTED['rates'], 3)",
+    "BUFFER.resize(1)",
+    "BUFFER.take_bytes()",
 ]
 
 UNREPEATABLE = [
@@ -394,6 +422,9 @@ UNREPEATABLE = [
     "class Dice(random.Random): pass\nDice()",
     "class Dice(random.Random):\n    def __init__(self): super().__init__()\nDice()",
     "uuid.uuid4()",
+    "uuid.uuid7()",
+    "uuid.uuid8(1, 2)",
+    "str(frozendict(a=remember))",
     "hash('seat')",
     "time.sleep(60)",
     "eval('1')",

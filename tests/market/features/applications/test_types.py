@@ -215,6 +215,32 @@ class App(Application):
     assert "read-only" in failure(sandbox, "edit")[1]
 
 
+ALIASED = """
+type Prices = list[Price]
+type Price = Decimal | None
+type Json = dict[str, Json] | list[Json] | int
+
+class App(Application):
+    @transaction
+    def offer(self, ctx: Context, prices: Prices, seat: Seat) -> %s:
+        return {"count": len(prices), "row": seat.row}
+
+@dataclass
+class Seat:
+    row: int
+
+type Choice = Seat | int
+"""
+
+
+def test_aliases_and_later_classes_are_annotations(start):
+    sandbox = start(ALIASED % "Json")
+    assert sandbox.call("offer", by="alice", prices=["1.5", None], seat={"row": 4}).value == {"count": 2, "row": 4}
+    assert send_bytes(sandbox, "offer", encode_value({"prices": [b""], "seat": {"row": 4}}))[0] == Reason.BAD_CALL
+    with pytest.raises(InvalidInput, match="its result needs a supported type"):
+        start(ALIASED % "Choice")
+
+
 @pytest.mark.parametrize(
     ("declared", "annotation", "why"),
     [
@@ -223,6 +249,13 @@ class App(Application):
         ("", "set[bool]", "the items of a set"),
         ("class Bits(Flag):\n    A = 1", "Bits", "Bits is not supported"),
         ("@dataclass\nclass Tree:\n    left: 'Tree | None'", "Tree", "contains itself"),
+        ("type Tree = list[Tree] | None", "Tree", "Tree contains itself"),
+        ("type Price = Missing", "Price", "the alias Price cannot be read"),
+        ("", "Missing", "annotations cannot be read"),
+        ("type Pair[T] = tuple[T, T]", "Pair[int]", r"Pair\[int\] is generic"),
+        ("@dataclass\nclass Box[T]:\n    item: T", "Box[int]", r"Box\[int\] is generic"),
+        ("@dataclass\nclass Box[T]:\n    item: T", "Box", "in Box.item, T is generic"),
+        ("", "frozendict[str, int]", "frozendict.* is not supported"),
         ("@dataclass\nclass Sum:\n    total: int = field(init=False)", "Sum", "exactly its fields"),
         ("@dataclass\nclass Row:\n    a: int\nROWS = Table[str, Row]('row')", "int", "frozen=True"),
         ("ROWS = Table[list[str], int]('row')", "int", "must be a scalar"),

@@ -1,14 +1,17 @@
-"""Runs every snippet, and prints its steps and the state root after it. Other interpreters run this module."""
+"""Runs every snippet, and prints its steps, its outcome and a hash of its value and of the store.
+
+``transcript.json`` is that output. A snippet's line never changes: add those of new snippets with
+
+    python -m tests.market.features.applications.transcript > tests/market/features/applications/transcript.json
+"""
 
 import json
-import sys
 import tempfile
-from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
-from unittest.mock import patch
 
-from p2pledger.engine.directory.applications import genesis_entry
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.applications.running import CALL_STEPS, code_in_force, run
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.applications.metering.meter import Meter
@@ -17,6 +20,7 @@ from tests.market.features.applications import snippets
 from tests.market.features.applications.grain.silo import Silo
 
 HEAD = "import contextlib, functools, json, re\nfrom p2pledger.application import *\n"
+STORE_KIND = 32
 HUGE = 30_000_000_000_000
 ARGUMENTS = {
     **dict.fromkeys([*snippets.ORDINARY, *snippets.ORDERED, *snippets.STATEFUL, *snippets.UNREPEATABLE], 100),
@@ -41,34 +45,41 @@ def call(sandbox, body):
     return sandbox.call(METHODS[body], by="alice", n=ARGUMENTS[body]).value
 
 
-def count_steps(sandbox, body):
+def run_snippet(sandbox, body):
+    """Return a snippet's steps, its outcome and its encoded value. The state stays as it is."""
     books, meter = Books(sandbox.state), Meter(CALL_STEPS)
     code = code_in_force(books, sandbox._place)
     try:
-        run(books, sandbox._place, code, code.methods[METHODS[body]], {"n": ARGUMENTS[body]}, meter, 1_024)
+        value = run(books, sandbox._place, code, code.methods[METHODS[body]], {"n": ARGUMENTS[body]}, meter, 1_024)
     except Refused as refusal:
-        return [meter.spent, refusal.reason.title]
-    return [meter.spent, "ok"]
+        return meter.spent, refusal.reason.title, b""
+    return meter.spent, "ok", value
 
 
-def record_transcript(python):
-    """Return each snippet's steps, result and root, on the network that was founded in this version of Python."""
+def count_steps(sandbox, body):
+    return list(run_snippet(sandbox, body)[:2])
 
-    def name_python(*arguments):
-        return replace(genesis_entry(*arguments), python=python)
 
-    with tempfile.TemporaryDirectory() as folder, patch("p2pledger.lab.sandbox.genesis_entry", name_python):
+def hash_result(sandbox, value=b""):
+    """The state root would also change with the genesis, and so with each new snippet."""
+    rows = sandbox.state.scan(Table.PROGRAMS, bytes([STORE_KIND]), limit=10_000)
+    return sha256(repr((value, [tuple(map(bytes, row)) for row in rows])).encode()).hexdigest()[:16]
+
+
+def record_transcript():
+    with tempfile.TemporaryDirectory() as folder:
         sandbox, lines = create_sandbox(folder, check_determinism=False), {}
         for body, n in ARGUMENTS.items():
-            steps = count_steps(sandbox, body)
-            sandbox.execute(sandbox.build([sandbox.sign_call(METHODS[body], by="alice", n=n)]))
-            lines[body] = [*steps, sandbox.state.root().hex()]
+            steps, outcome, value = run_snippet(sandbox, body)
+            after = sandbox.copy()
+            after.execute(after.build([after.sign_call(METHODS[body], by="alice", n=n)]))
+            lines[body] = f"{steps} {outcome} {hash_result(after, value)}"
         silo = Sandbox(["alice", "bob"], application=Silo, check_determinism=False)
         for method, arguments in TYPED_CALLS.items():
             silo.call(method, by="alice", **arguments)
-            lines[method] = [silo._outcome.application_usage.steps[method], "ok", silo.state.root().hex()]
+            lines[method] = f"{silo._outcome.application_usage.steps[method]} ok {hash_result(silo)}"
         return lines
 
 
 if __name__ == "__main__":
-    print(json.dumps(record_transcript(sys.argv[1])))
+    print(json.dumps(record_transcript(), indent=0))
