@@ -5,8 +5,6 @@ from pathlib import Path
 import pytest
 
 from p2pledger import Refused, sync
-from p2pledger.client.access.consortium import load_genesis
-from p2pledger.primitives.chain.genesis import PYTHON_VERSION
 from tests.released.answers import answer_faults
 from tests.released.history import RECORDED, RELEASED
 from tests.released.stored import enter_samples
@@ -16,10 +14,7 @@ CASH = "CNY@ICBC"
 
 @pytest.fixture(params=RELEASED[6:])
 def facts(request, tmp_path, monkeypatch):
-    facts = enter_samples(RECORDED / request.param / "service_samples.tar.xz", tmp_path, monkeypatch)
-    if (python := load_genesis(Path("application")).application.python) != PYTHON_VERSION:
-        pytest.skip(f"the recorded application needs Python {python}")
-    return facts
+    return enter_samples(RECORDED / request.param / "service_samples.tar.xz", tmp_path, monkeypatch)
 
 
 @pytest.mark.parametrize("code", ["--installed", "--application first.py:DepositBox --application second.py:Upgraded"])

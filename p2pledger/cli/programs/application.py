@@ -169,7 +169,7 @@ def upgrade(application: _Code, by: _By, sending: PlainSending, accept_risk: Acc
 
 @command
 def python(
-    versions: Annotated[list[str], typer.Argument(metavar="VERSION...", help="One or two, such as 3.11 3.14.")],
+    versions: Annotated[list[str], typer.Argument(metavar="VERSION...", help="One or two, such as 3.15 3.16.")],
     by: _By,
     sending: PlainSending,
 ) -> None:
@@ -178,12 +178,12 @@ def python(
     To move, name the old and the new one, restart the nodes one at a time, and then name only the new one.
 
     \b
-    Example: p2pledger application python 3.11 3.14 --by node-1
+    Example: p2pledger application python 3.15 3.16 --by node-1
     """
     from p2pledger.primitives.market.changes import SetPython
 
     if len(versions) > 2 or not all(re.fullmatch(r"3\.[0-9]{2}", each) for each in versions):
-        raise InvalidInput("give one or two minor versions of Python, such as 3.14", code="usage")
+        raise InvalidInput("give one or two minor versions of Python, such as 3.15", code="usage")
     change = SetPython(tuple(sorted(set(versions))))
     number = _propose(f"Run in Python {' or '.join(change.versions)}", change, by, sending)
     if sending.as_json:

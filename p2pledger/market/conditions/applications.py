@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from typing import Annotated, ClassVar, Final
 
-from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.books import Books, Readable
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.rules_in_force import activations
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
@@ -72,6 +74,8 @@ class PythonRow(PartRow):
 
 APPLICATION_KEY: Final = ApplicationRow.key()
 UPGRADE_KEY: Final = UpgradeRow.key()
+OLDEST_PYTHON: Final = "3.15"
+"""It takes the place of any older version, as a genesis of release 0.7.0 names. Rules version 10 never runs in one."""
 
 
 def require_application(books: Books) -> ApplicationRow:
@@ -119,7 +123,9 @@ def set_python(books: Books, block: BlockContext, change: SetPython) -> None:
         raise Refused(Reason.NO_APPLICATION)
     versions, present = tuple(sorted(set(change.versions))), _newest_pythons(books, entry.python)
     if len(versions) < len(change.versions) or not all(re.fullmatch(r"3\.[0-9]{2}", each) for each in versions):
-        raise Refused(Reason.BAD_PROPOSAL, "versions (different ones, such as 3.14)")
+        raise Refused(Reason.BAD_PROPOSAL, "versions (different ones, such as 3.15)")
+    if any(each < OLDEST_PYTHON for each in versions):
+        raise Refused(Reason.BAD_PROPOSAL, f"versions ({OLDEST_PYTHON} or newer)")
     if block.spec.engine != "simplex":
         raise Refused(Reason.BAD_PROPOSAL, "only a simplex network can change its Python")
     if versions == present:
@@ -136,10 +142,19 @@ def pythons_in_force(books: Books, genesis: Genesis) -> tuple[str, ...]:
 
 
 def _newest_pythons(books: Books, founding: str) -> tuple[str, ...]:
-    return next((row.versions for _, row in books.rows(PythonRow)), (founding,))
+    return next((row.versions for _, row in books.rows(PythonRow)), (max(founding, OLDEST_PYTHON),))
 
 
-def python_history(books: Books, founding: str) -> tuple[PythonLine, ...]:
-    """Return the versions of Python since the genesis, which names ``founding``."""
-    voted = [PythonLine(U64_MAX - int.from_bytes(key[1:9]), row.versions) for key, row in books.rows(PythonRow)]
-    return PythonLine(0, (founding,)), *reversed(voted)
+def python_history(state: Readable, spec: Chainspec, height: int) -> tuple[PythonLine, ...]:
+    """Return the versions of Python from the genesis to the block after ``height``. The last ones are in force.
+
+    The ledger does not record when a validator leaves release 0.7.0. So its Python counts until rules version 10.
+    """
+    assert spec.application is not None
+    founding = spec.application.python
+    lines = [PythonLine(0, (founding,) if founding >= OLDEST_PYTHON else (founding, OLDEST_PYTHON))]
+    epochs = [epoch for version, epoch in activations(state).items() if version >= 10]
+    if founding < OLDEST_PYTHON and epochs and min(epochs) <= spec.epoch_of(height + 1):
+        lines.append(PythonLine(min(epochs) * spec.parameters.epoch_blocks + 1, (OLDEST_PYTHON,)))
+    voted = [PythonLine(U64_MAX - int.from_bytes(key[1:9]), row.versions) for key, row in Books(state).rows(PythonRow)]
+    return *lines, *reversed(voted)

@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from p2pledger.engine.directory.application_libraries import LIBRARY_HINT, find_library_fault
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.market.conditions.applications import pythons_in_force, require_application
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.market.conditions.applications import (
+    OLDEST_PYTHON,
+    python_history,
+    pythons_in_force,
+    require_application,
+)
 from p2pledger.primitives.applications.code import find_version
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION, Genesis
 from p2pledger.primitives.errors import NodeStopped
@@ -38,11 +44,14 @@ def find_obstacle(state: Readable, genesis: Genesis, *, is_certified: bool) -> N
 
 def explain_other_result(state: Readable, genesis: Genesis, height: int) -> NodeStopped | None:
     """Return the stop for a block that gives other roots here, if the validators may have had another environment."""
-    pythons = pythons_in_force(Books(state), genesis)
+    history = python_history(state, Chainspec.of(genesis), height - 1)
+    pythons = next(line.versions for line in reversed(history) if line.height <= height)
     what, sync = f"block {height:,} gives another result here", "or begin at a later snapshot"
     if others := [each for each in pythons if each != PYTHON_VERSION]:
         why = f"the validators ran it in Python {' or '.join(pythons)}, and this is {PYTHON_VERSION}"
         hint = f"Execute that block in Python {others[0]}, {sync}"
+        if others[0] < OLDEST_PYTHON:
+            hint = f"Verify that block with release 0.7.0 in Python {others[0]}, and start a node from a later snapshot"
         return NodeStopped(what, why=why, hint=hint, code="interpreter_options")
     if obstacle := find_obstacle(state, genesis, is_certified=False):
         hint = f"Execute that block with that library, {sync}"

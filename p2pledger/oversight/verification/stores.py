@@ -16,7 +16,7 @@ from p2pledger import core
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
-from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.server.state_store import STATE_FOLDER, StateStore, replay_cache_bytes
 from p2pledger.engine.server.store.store_copies import readable_store_directory
 from p2pledger.engine.storage.errors import DirectoryInUse
@@ -163,7 +163,9 @@ def _walk(genesis: Genesis, store: Store, name: str, progress: Callable[[int], N
 
     def ended(*findings: str) -> Audit:
         root, heights = last.after.state_root.hex(), (store.first_height, store.anchor_height + 1)
-        pythons = python_history(Books(last.after.version), genesis.application.python) if genesis.application else ()
+        pythons = (
+            python_history(last.after.version, Chainspec.of(genesis), last.block.height) if genesis.application else ()
+        )
         return Audit(name, last.block.height, transactions, root, tuple(findings), tuple(block_ids), *heights, pythons)
 
     try:

@@ -142,7 +142,7 @@ class Stake:
 class GenesisApplication:
     """The first version of a network's application: its class, the SHA-256 of its file, and who may call it.
 
-    ``python`` is the minor version of Python, such as ``3.11``, that every node must run.
+    ``python`` is the minor version of Python, such as ``3.15``, that every node must run. An older one means 3.15.
     """
 
     name: str
@@ -293,7 +293,7 @@ class Genesis:
         ):
             raise BadConfiguration("an application must be named by a class and a hash of 32 bytes")
         if not re.fullmatch(r"3\.[0-9]{2}", entry.python):
-            raise BadConfiguration(f"python must be a minor version such as 3.11, not {entry.python!r}")
+            raise BadConfiguration(f"python must be a minor version such as 3.15, not {entry.python!r}")
         if entry.is_open and (self.parameters.starts_closed or self.parameters.party_access):
             raise BadConfiguration("a network that anyone may call cannot set starts_closed or party_access")
 

@@ -405,7 +405,7 @@ class UpgradeApplication(Change):
 
 @dataclass(frozen=True, slots=True)
 class SetPython(Change):
-    """Names the minor versions of Python, such as ``3.14``, in which validators may run the network's application.
+    """Names the minor versions of Python, such as ``3.15``, in which validators may run the network's application.
 
     One of them must be in force already. While there are two, the nodes move from one to the other.
     """

@@ -1,13 +1,12 @@
 """Institutions upgrade their application, and move it to another Python."""
 
-import json
 import shutil
 import subprocess
 import sys
 import threading
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from functools import partial
 
 import pytest
 
@@ -16,13 +15,12 @@ from p2pledger import sync
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
 from p2pledger.validation import Sandbox
 from tests.cli.commands import environment
-from tests.cluster.institutions.market import KEEPER
-from tests.market.features.applications.files import write_package
+from tests.cluster.institutions.market import KEEPER, TIMEOUT_S
+from tests.market.features.applications.files import write, write_package
 from tests.polling import wait_until
+from tests.released.history import environment_of, find_python_3_11, program_of
 
 pytestmark = pytest.mark.slow
-NEW_PYTHON = shutil.which("python3.14")
-FROM_REPOSITORY = {"PYTHONPATH": str(Path(p2pledger.__file__).parent.parent), "P2PLEDGER_REQUIRE_CORE": ""}
 
 
 def found(market, names, application, *options):
@@ -122,105 +120,148 @@ def test_a_sandbox_starts_from_a_backup(market):
     assert market.at("A", "application", "query", "cars")["value"] == 7
 
 
-def run_in(python, *words):
-    command = [python, "-m", "p2pledger", *map(str, words)]
-    return subprocess.run(command, capture_output=True, text=True, env=environment(**FROM_REPOSITORY), timeout=120)
+COUNTER = """
+class App(Application):
+    @transaction
+    def add(self, ctx: Context, tenths: int) -> int:
+        ctx.store["calls"] = ctx.store.get("calls", 0) + 1
+        ctx.store["whole"] = int(sum([0.1] * tenths))  # The built-in rounds otherwise in Python 3.15.
+        return ctx.store["whole"]
+
+    @query
+    def calls(self, ctx: Context) -> int:
+        return ctx.store["calls"]
+"""
+SPINNING = """
+    @transaction
+    def spin(self, ctx: Context) -> None:
+        while True:
+            pass
+"""
 
 
-@pytest.mark.parametrize("version", [each for each in ("3.12", "3.13") if each != PYTHON_VERSION])
-@pytest.mark.usefixtures("new_interpreters")
-def test_another_python_founds_a_network_and_runs_a_call(market, version):
-    python = shutil.which(f"python{version}")
-    if python is None or run_in(python, "--version").returncode:
-        pytest.skip(f"needs python{version} with the package's dependencies")
+def found_in_release(market, names, application, python, variables):
+    """Found a network with the commands of an earlier release, and start its nodes."""
 
     def run(*words):
-        done = run_in(python, *words)
+        command = [python, "-m", "p2pledger", *map(str, words)]
+        done = subprocess.run(command, cwd=market.home, capture_output=True, text=True, env=environment(**variables))
         assert done.returncode == 0, done.stderr
 
-    application, card, signature = write_package(market.home / "v1", 2), market.home / "A/card.toml", market.home / "s"
-    here = "-d", market.home / "A"
-    market.init("A", *KEEPER)
-    run(
-        "network",
-        "genesis",
-        "draft",
-        market.founding,
-        card,
-        "--name",
-        "m",
-        "--application",
-        application,
-        "--accept-risk",
-    )
-    run("network", "genesis", "sign", market.founding, "--out", signature, *here)
-    run("network", "genesis", "assemble", market.founding, signature, "--out", market.network)
-    run("node", "join", market.network, *here)
-    run("application", "install", application, *here)
-    market.start("A", python=python, **FROM_REPOSITORY)
-    market.healthy("A")
-    assert board(market) == 21
-    assert market.at("A", "application", "show")["status"]["pythons"] == [{"height": 0, "versions": [version]}]
-    market.stop("A")
-    run("verify", "--installed", *here)
+    for name in names:
+        roles = KEEPER if name == "A" else ("--role", "broker")
+        run("node", "init", name, "-d", name, "--address", market.address(), *roles)
+    options = "--name", "m", "--application", application, "--set", "epoch_blocks=16"
+    run("network", "genesis", "draft", market.founding, *(f"{name}/card.toml" for name in names), *options)
+    for name in names:
+        run("network", "genesis", "sign", market.founding, "-d", name, "--out", f"{name}.signature")
+    signatures = [f"{name}.signature" for name in names]
+    run("network", "genesis", "assemble", market.founding, *signatures, "--out", market.network)
+    for name in names:
+        run("node", "join", market.network, "-d", name)
+        run("application", "install", application, "-d", name)
+    market.start(*names, python=python, **variables)
+    for name in names:
+        run("node", "status", "--wait", TIMEOUT_S, "-d", name)
 
 
-@pytest.mark.skipif(NEW_PYTHON is None or sys.version_info >= (3, 14), reason="needs an older Python, and python3.14")
 @pytest.mark.usefixtures("new_interpreters")
-def test_a_network_moves_to_a_newer_python_under_load(market):
-    if run_in(NEW_PYTHON, "--version").returncode:
-        pytest.skip("python3.14 lacks the package's dependencies")
-    names, is_over, heights = ["A", "B", "C", "D"], threading.Event(), []
-    found(market, names, write_package(market.home / "v1", 2), "--set", "epoch_blocks=16")
+def test_a_network_of_0_7_0_moves_from_python_3_11_under_load_and_becomes_metered(market):
+    names, is_over, heights, python = ["A", "B", "C", "D"], threading.Event(), [], find_python_3_11()
+    release = environment_of(program_of("fe8463c5", python=python))
+    found_in_release(market, names, write(market.home / "first.py", COUNTER), python, release)
 
     def keep_calling():
         with sync.connect(market.home / "A", member="A") as ledger:
             while not is_over.wait(0.25):
-                result = ledger.call("board", by="A", cars=1, once=f"car-{len(heights)}", timeout_s=120)
-                assert result.value == 3
+                result = ledger.call("add", by="A", tenths=10, once=f"call-{len(heights)}", timeout_s=120)
+                assert result.value == 0
                 heights.append(result.outcome.height)
 
     def await_calls():
         count = len(heights)
         wait_until(lambda: len(heights) > count + 2 or load.done())
+        assert not load.done(), load.exception()
 
-    def name_pythons(*versions):
-        number = market.at("B", "application", "python", *versions, "--by", "B")["proposal"]
-        vote(market, number, "BCD")
-        market.at("B", "network", "proposal", "show", number, "--wait")
-
-    with ThreadPoolExecutor(1) as pool:
+    with ThreadPoolExecutor(4) as pool:
         load = pool.submit(keep_calling)
         try:
-            await_calls()
-            market.stop("D")
-            early = run_in(NEW_PYTHON, "node", "run", "-d", market.home / "D")
-            assert f"needs Python {PYTHON_VERSION}, and this is 3.14" in early.stderr
-            market.start("D")
-            market.healthy("D")
-            name_pythons(PYTHON_VERSION, "3.14")
             for name in reversed(names):
                 await_calls()
                 market.stop(name)
-                market.start(name, python=NEW_PYTHON, **FROM_REPOSITORY)
+                assert market.at(name, "verify", "--installed")["ok"]
+                market.start(name)
                 market.healthy(name)
-            name_pythons("3.14")
+            await_calls()
+            upgrade = [sys.executable, "-m", "p2pledger", "network", "rules", "upgrade", "--wait", "-d"]
+            run = partial(subprocess.run, env=environment(), timeout=TIMEOUT_S, check=True)
+            list(pool.map(run, ([*upgrade, market.home / name] for name in "BCD")))
             await_calls()
         finally:
             is_over.set()
         load.result()
-    assert market.at("C", "application", "query", "cars")["value"] == len(heights)
+    assert market.at("A", "application", "query", "calls")["value"] == len(heights)
+
+    second = write(market.home / "second.py", COUNTER + SPINNING)
+    for name in names:
+        market.at(name, "application", "install", second)
+    number = market.at("B", "application", "upgrade", second, "--by", "B")["proposal"]
+    vote(market, number, "BCD")
+    market.at("A", "network", "proposal", "show", number, "--wait")
+    assert market.at("A", "application", "call", "add", "tenths=10", "--by", "A")["value"] == 1
+    assert "exceeded a limit" in market.tried("A", "application", "call", "spin", "--by", "A").talk
 
     market.stop("D")  # It fetches all blocks again, and executes those of the old Python in the new one.
     for path in *market.folder("D").glob("chain.db*"), market.folder("D") / "state", market.folder("D") / "snapshots":
         shutil.rmtree(path, ignore_errors=True) if path.is_dir() else path.unlink(missing_ok=True)
-    market.start("D", python=NEW_PYTHON, **FROM_REPOSITORY)
-    wait_until(lambda: board(market) == 21 and market.healthy("D")["height"] >= heights[-1])
+    market.start("D")
+    wait_until(lambda: market.healthy("D")["height"] >= heights[-1])
     market.stop("D")
-    verified = run_in(NEW_PYTHON, "verify", "--installed", "--json", "-d", market.home / "D")
-    [node] = json.loads(verified.stdout)["nodes"]
+    [node] = market.at("D", "verify", "--installed")["nodes"]
     assert node["ok"]
-    assert [line["versions"] for line in node["pythons"]] == [[PYTHON_VERSION], [PYTHON_VERSION, "3.14"], ["3.14"]]
-    assert heights[0] < node["pythons"][1]["height"] < node["pythons"][2]["height"] < heights[-1]
-    assert "on ran in Python 3.14" in market.tried("D", "verify", "--installed").talk
-    assert "needs Python 3.14" in market.tried("D", "node", "run").talk
+    assert [line["versions"] for line in node["pythons"]] == [["3.11", "3.15"], ["3.15"]]
+    assert heights[0] < node["pythons"][1]["height"] <= heights[-1]
+
+
+QUOTING = """
+class App(Application):
+    @transaction
+    def share(self, ctx: Context, heads: int) -> None:
+        try:
+            ctx.store["share"] = 100 // heads
+        except ZeroDivisionError as error:
+            ctx.store["problem"] = str(error)
+"""
+
+
+@pytest.mark.usefixtures("new_interpreters")
+def test_verify_names_the_release_for_a_block_whose_result_needs_python_3_11(market):
+    release = environment_of(program_of("fe8463c5", python=(python := find_python_3_11())))
+    found_in_release(market, ["A"], write(market.home / "first.py", QUOTING), python, release)
+    height = market.at("A", "application", "call", "share", "heads=0", "--by", "A")["height"]
+    market.at("A", "application", "call", "share", "heads=4", "--by", "A")
+    market.stop("A")
+    refused = market.tried("A", "verify", "--installed")
+    assert refused.code != 0
+    assert f"block {height:,} gives another result here" in refused.talk
+    assert "release 0.7.0 in Python 3.11" in " ".join(refused.talk.split())
+    command = [python, "-m", "p2pledger", "verify", "--installed", "-d", market.home / "A"]
+    subprocess.run(command, env=environment(**release), check=True)
+
+
+def test_a_vote_names_a_later_python_and_then_a_node_in_this_one_does_not_start(market):
+    found(market, ["A"], write_package(market.home / "v1", 2), "--set", "epoch_blocks=16")
+    both = market.at("A", "application", "python", PYTHON_VERSION, "3.99", "--by", "A")["proposal"]
+    vote(market, both, "A")
+    market.at("A", "network", "proposal", "show", both, "--wait")
+    assert board(market) == 21
+    later = market.at("A", "application", "python", "3.99", "--by", "A")["proposal"]
+    assert (
+        f"runs Python {PYTHON_VERSION}"
+        in market.tried("A", "network", "proposal", "vote", later, "yes", "--by", "A").talk
+    )
+    vote(market, later, "A", "--accept-risk")
+    wait_until(lambda: "cannot execute the next block" in market.tried("A", "node", "status").data)
+    market.stop("A")
+    assert f"ran in Python {PYTHON_VERSION} or 3.99" in market.tried("A", "verify", "--installed").talk
+    assert "needs Python 3.99" in market.tried("A", "node", "run").talk

@@ -77,13 +77,12 @@ def application(read: Reading, fields: Fields) -> ApplicationInfo:
 
 def application_status(read: Reading, fields: Fields) -> ApplicationStatus:
     """The application's newest upgrade, its versions of Python, its modules and its libraries."""
-    code, entry = require_code(read), read.block.spec.application
-    assert entry is not None
+    code = require_code(read)
     accepted = require_application(read.books).next_digest
     unrecorded = UpgradeRow(accepted, phase=UpgradePhase.WAITING if accepted else UpgradePhase.NONE)
     row = read.books.row(UpgradeRow, UPGRADE_KEY) or unrecorded
     modules = tuple(Package.decode(code.source).files) if is_package(code.source) else ()
-    pythons = python_history(read.books, entry.python)
+    pythons = python_history(read.version, read.block.spec, read.block.height)
     reason = row.reason if read.scope.reads_all else row.public_reason
     queue = (last_wake_up(read.books).waiting, next_wake_up_ms(read.version) or 0) if read.scope.reads_all else (0, 0)
     return ApplicationStatus(row.phase, row.digest, row.rounds, reason, pythons, modules, code.requirements, *queue)

@@ -319,4 +319,5 @@ def test_a_network_leaves_a_python_by_way_of_both(meters):
     for versions in (PYTHON_VERSION, "3.99"), ("3.99",):
         assert enact(meters, SetPython(versions[::-1])) is None
         expected.append((meters.height + 1, versions))
-    assert [(each.height, each.versions) for each in python_history(Books(meters.state), PYTHON_VERSION)] == expected
+    history = python_history(meters.state, meters._place.spec, meters.height)
+    assert [(each.height, each.versions) for each in history] == expected
