@@ -27,14 +27,15 @@ def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None
     return find_calendar(Books(state), register, limit)
 
 
-def find_calendar(books: Books, register: bytes, limit: int | None) -> CalendarRow:
-    """Like ``calendar_of``, for a rule."""
+def find_calendar(books: Books, register: bytes, limit: int | None, *added: CalendarRow) -> CalendarRow:
+    """Like ``calendar_of``, for a rule. The ``added`` calendars count as if they existed."""
     keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}
     own = keepers.get(register, b"")
     former = {key[1:33]: row for key, row in islice(books.rows(SuccessorRow), limit) if row.registers}
     first = next((member for member, row in former.items() if register in row.registers), own)
     owners = {*keepers.values(), *former}
     found = [row for _, row in islice(books.rows(CalendarRow), limit) if row.owner in owners]
+    found += [row for row in added if row.owner in owners]
     return min(found, key=lambda row: (row.owner != first, row.owner != own, row.name), default=NO_CALENDAR)
 
 

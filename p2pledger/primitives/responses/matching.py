@@ -81,6 +81,14 @@ class DefaultCalendar:
 
 
 @dataclass(frozen=True, slots=True)
+class DisplacedCalendar:
+    """A register and its default calendar, which a new calendar would replace. Both are "" if there is none."""
+
+    register: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class ToleranceLine:
     """A market's cash tolerance in one money."""
 

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.api.preparing.amendments import fetch_all_terms
-from p2pledger.client.api.preparing.names import rows_of_kind
 from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import decode
@@ -23,7 +22,7 @@ from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.responses.matching import DefaultCalendar
+from p2pledger.primitives.responses.matching import DefaultCalendar, DisplacedCalendar
 from p2pledger.primitives.schema.amendments import key_of
 
 if TYPE_CHECKING:
@@ -89,27 +88,8 @@ async def describe_new_default(client: Client, calendar: SetCalendar) -> str:
     That would move new trades to other hours and another netting market, and a waiting side would no longer match its
     counterpart. Only a keeper's first calendar is meant to do so, in its own registers.
     """
-    from p2pledger.client.access.remote import TableReader
-    from p2pledger.engine.ledger.tables import Register, Table
-    from p2pledger.market.conditions.calendars import NO_CALENDAR, calendar_key
-    from p2pledger.market.conditions.membership import SuccessorRow
-    from p2pledger.market.reading.days import calendar_of
-
-    calendars, key = await rows_of_kind(client, Table.CALENDARS), calendar_key(calendar.name)
-    if not calendars or key in calendars:
-        return ""
-    registers = await rows_of_kind(client, Table.REGISTERS)
-    successors = await rows_of_kind(client, Table.GOVERNANCE, SuccessorRow.prefix())
-    tables: dict[int, dict[bytes, bytes]] = {Table.REGISTERS: registers, Table.GOVERNANCE: successors}
-    added = replace(NO_CALENDAR, owner=calendar.by, name=calendar.name).encode()
-    before, after = (TableReader({**tables, Table.CALENDARS: rows}) for rows in (calendars, {**calendars, key: added}))
-    for code, row in registers.items():
-        default = calendar_of(before, code)
-        is_keepers_first = Register.decode(row).depository == calendar.by != default.owner
-        if default.name and not is_keepers_first and calendar_of(after, code).name == calendar.name:
-            register = code.rstrip(b"\0").decode()
-            return f"{calendar.name} would replace {default.name} as the default calendar of register {register}"
-    return ""
+    old = (await client.view(DisplacedCalendar, "displaced_calendar", calendar.by, calendar.name)).statement
+    return old.name and f"{calendar.name} would replace {old.name} as the default calendar of register {old.register}"
 
 
 def _read_terms(encoded: bytes) -> dict[object, object]:

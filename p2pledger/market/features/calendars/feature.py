@@ -12,9 +12,9 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.calendars.rows import FormerCalendar
 from p2pledger.market.features.calendars.rules import RULES
-from p2pledger.market.features.calendars.views import cash_tolerances
+from p2pledger.market.features.calendars.views import cash_tolerances, displaced_calendar
 from p2pledger.market.reading.readers import Visibility
-from p2pledger.primitives.schema.fields import Text
+from p2pledger.primitives.schema.fields import Account, Text
 
 _NO_UNITS: Final = NotApplicable("a calendar moves dates, not units")
 
@@ -23,7 +23,10 @@ CALENDARS: Final = Feature(
     rows=(CalendarRow, FormerCalendar),
     rules=RULES,
     scheduled_tasks={},
-    views=(View("cash_tolerances", cash_tolerances, (Text("calendar", 1, 16),), Visibility.PUBLIC),),
+    views=(
+        View("cash_tolerances", cash_tolerances, (Text("calendar", 1, 16),), Visibility.PUBLIC),
+        View("displaced_calendar", displaced_calendar, (Account("by"), Text("calendar", 1, 16)), Visibility.PUBLIC),
+    ),
     indexes=(),
     invariants=(),
     encumbrancers=_NO_UNITS,
