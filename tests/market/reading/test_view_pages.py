@@ -67,8 +67,7 @@ SINGLE = {
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "
-    "displaced_calendar "
-    "netting readers retirement rulebook",
+    "displaced_calendar netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers nearest_party sub_accounts",
     "the operations in the question": "booking_warnings expected_terms explain shortages side_answers signers",
     "at most 64 payments, and the unfinished reorganisations": "open_actions",

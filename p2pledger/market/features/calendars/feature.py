@@ -25,7 +25,9 @@ CALENDARS: Final = Feature(
     scheduled_tasks={},
     views=(
         View("cash_tolerances", cash_tolerances, (Text("calendar", 1, 16),), Visibility.PUBLIC),
-        View("displaced_calendar", displaced_calendar, (Account("by"), Text("calendar", 1, 16)), Visibility.PUBLIC),
+        View(
+            "displaced_calendar", displaced_calendar, (Account("account"), Text("calendar", 1, 16)), Visibility.PUBLIC
+        ),
     ),
     indexes=(),
     invariants=(),

@@ -21,11 +21,11 @@ def cash_tolerances(read: Reading, fields: Fields) -> CashTolerances:
 
 
 def displaced_calendar(read: Reading, fields: Fields) -> DisplacedCalendar:
-    """The first default that a new calendar of this owner and name would replace.
+    """The first default that a new calendar of this account and name would replace.
 
     A keeper's first calendar is meant to become the default of its own registers, so those do not count.
     """
-    new = replace(NO_CALENDAR, owner=fields.binary("by", 32), name=fields.text("calendar", most=16))
+    new = replace(NO_CALENDAR, owner=fields.binary("account", 32), name=fields.text("calendar", most=16))
     if read.books.row(CalendarRow, calendar_key(new.name)) is None:
         for code, register in read.books.rows(Register):
             default = find_calendar(read.books, code, None)

@@ -19,6 +19,7 @@ from p2pledger.market.features.obligations.rows import DebtCause, Obligation, ow
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import is_complete
+from p2pledger.primitives.chain.validity import SHORT_LEAD_MS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.links import AgreeLink
@@ -98,10 +99,11 @@ def test_a_debt_that_arises_in_the_block_of_the_split_follows(monkeypatch):
     terms = announce(world, MANDATORY["split"])
     monkeypatch.setattr(agenda, "HANDLERS", {**HANDLERS, DueKind.FORGET_STAKE: incur})
     with world.version.branch() as branch:
-        schedule(books := Books(branch), (TODAY + 1) * DAY_MS - 1, DueKind.FORGET_STAKE, bytes(32))
+        schedule(books := Books(branch), (TODAY + 1) * DAY_MS + SHORT_LEAD_MS, DueKind.FORGET_STAKE, bytes(32))
         books.post(branch)
         world.version = branch.commit()
     world.wait_until((TODAY + 1) * DAY_MS)
+    world.wait_until(world.now_ms + SHORT_LEAD_MS + 1)
     assert require_reorganisation(world.books, terms.id).step is Step.ENDED
     assert [row.amount for _, row in world.books.rows(Obligation)] == [14]
 
