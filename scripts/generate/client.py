@@ -166,7 +166,7 @@ def wrapped_file(wrap: str) -> str:
         statement = f"from {list(nodes)[-1][0]} import {name}"
         if load := IMPORTED_ON_USE.get(name):
             type_imports.append(f"    {statement}")
-            body += [f'\n\ndef {load}() -> "type[{name}]":', f"    {statement}", f"    return {name}"]
+            body += [f"\n\ndef {load}() -> type[{name}]:", f"    {statement}", f"    return {name}"]
         else:
             imports.append(statement)
         body += wrapper_class(name, nodes.values(), wrap)

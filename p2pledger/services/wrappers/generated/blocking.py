@@ -395,7 +395,7 @@ class WrappedEarlier:
     book_bars = blocking(Earlier.book_bars)
 
 
-def _light_client() -> "type[LightClient]":
+def _light_client() -> type[LightClient]:
     from p2pledger.client.light.client import LightClient
     return LightClient
 
@@ -415,7 +415,7 @@ class WrappedLightClient:
     application_value = on_use(lambda: blocking_with_client(_light_client().application_value))
 
 
-def _cluster() -> "type[Cluster]":
+def _cluster() -> type[Cluster]:
     from p2pledger.cluster.local import Cluster
     return Cluster
 
@@ -461,7 +461,7 @@ class WrappedCluster:
     open_ledger = on_use(lambda: blocking(_cluster().open_ledger))
 
 
-def _linked_ledgers() -> "type[LinkedLedgers]":
+def _linked_ledgers() -> type[LinkedLedgers]:
     from p2pledger.services.relay.linked import LinkedLedgers
     return LinkedLedgers
 
@@ -482,7 +482,7 @@ class WrappedLinkedLedgers:
     trades = on_use(lambda: blocking(_linked_ledgers().trades))
 
 
-def _relayer() -> "type[Relayer]":
+def _relayer() -> type[Relayer]:
     from p2pledger.services.relay.relayer import Relayer
     return Relayer
 
