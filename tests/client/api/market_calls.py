@@ -11,6 +11,8 @@ from p2pledger import Cluster, Keypair, Ledger, accept_risk
 from p2pledger.primitives.errors import P2PLedgerError
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+BY_HEIGHTS = {"replay_window": 999}
+"""Clients then sign for heights. A call that misses a deadline is signed again, and so never ends as expired."""
 
 
 def local_cluster(validators=1, **options):

@@ -14,7 +14,7 @@ import p2pledger
 from p2pledger import Ledger, Reason
 from p2pledger.client.api.sending.outbox import Outbox, OutboxEntry
 from p2pledger.primitives.chain.transactions import Issue
-from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, send_transfer
+from tests.client.api.market_calls import BOND, BY_HEIGHTS, CASH, bonds, gather, local_cluster, send_transfer
 from tests.engine.server import small_node
 
 pytestmark = pytest.mark.usefixtures("retired_rules")  # The small node runs the first rules version.
@@ -53,7 +53,7 @@ async def test_concurrent_repeats_of_a_call_with_a_duration_share_its_outcome():
 
 @pytest.mark.slow
 async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monkeypatch):
-    async with local_cluster() as cluster:
+    async with local_cluster(overrides=BY_HEIGHTS) as cluster:
         ledger = await ledger_with_running_clock(cluster)
         let_next_transaction_expire(ledger, await cluster.ledger(), monkeypatch)
         assert (await offer(ledger)).reason is Reason.EXPIRED
@@ -62,7 +62,7 @@ async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monke
 
 @pytest.mark.slow
 async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monkeypatch):
-    async with local_cluster() as cluster:
+    async with local_cluster(overrides=BY_HEIGHTS) as cluster:
         ledger = await cluster.ledger()
         let_next_transaction_expire(ledger, await cluster.ledger(), monkeypatch)
         make_blocks, signed = ledger.client.before_submit, trio.Event()

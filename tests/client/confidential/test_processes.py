@@ -144,6 +144,7 @@ class Machines:
 async def test_trades_leave_no_trace_at_other_validators_and_survive_kills(tmp_path, monkeypatch):
     (taps := tmp_path / "taps").mkdir()
     monkeypatch.setenv("TAP_FOLDER", str(taps))
+    monkeypatch.setattr("p2pledger.engine.system.is_fork_safe", lambda: False)  # Each interpreter opens its own tap.
     paths = (str(Path(__file__).parent / "tap"), os.environ.get("PYTHONPATH"))
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(filter(None, paths)))
     members = [*REGULATORS, MemberPlan(SELLER, ("investor",)), MemberPlan(BUYER, ("investor",))]

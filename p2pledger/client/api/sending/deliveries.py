@@ -70,6 +70,8 @@ from p2pledger.primitives.schema.schemas import Operation
 
 _VALIDITY_BLOCKS: Final = 1_000
 """The number of blocks for which a transaction without a deadline is valid, if the replay window allows it."""
+_MIN_WINDOW_FOR_DEADLINES: Final = 1_000
+"""On a network with a shorter ``replay_window``, transactions expire at heights."""
 _MAX_RENEWALS: Final = 3
 """How often a call signs again after a missed deadline."""
 _RETRY_MS: Final = 20
@@ -298,7 +300,7 @@ class ReliableSubmitter(Submissions):
         replay window asks nodes to remember few transactions, and so gets heights too.
         """
         window = self._genesis.parameters.replay_window
-        if self._genesis.engine == "simplex" and window >= _VALIDITY_BLOCKS:
+        if self._genesis.engine == "simplex" and window >= _MIN_WINDOW_FOR_DEADLINES:
             if deadline_ms := await self.signing_clock.deadline(valid_for_s, is_cached=is_cached):
                 return deadline_ms
         return else_height or self.seen_height + (window if valid_for_s > CALL_VALIDITY_S else self._validity_blocks)

@@ -14,6 +14,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember
 from tests.client.api.market_calls import (
     BOND,
+    BY_HEIGHTS,
     CASH,
     bonds,
     gather,
@@ -213,7 +214,7 @@ async def test_payments_follow_a_new_owner_and_a_porting():
 @pytest.mark.slow
 async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
     monkeypatch.setattr("p2pledger.client.api.sending.deliveries._VALIDITY_BLOCKS", 12)
-    async with local_cluster(profile="public", engine="simplex") as cluster:
+    async with local_cluster(overrides=BY_HEIGHTS, profile="public", engine="simplex") as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
         before = await bonds(ledger, "broker-2")
         for once in (NO_KEY, "T-1"):
@@ -261,7 +262,7 @@ async def suspend(other, key):
 @pytest.mark.parametrize("index", [False, True])
 async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(monkeypatch, index):
     monkeypatch.setattr("p2pledger.client.api.sending.deliveries._VALIDITY_BLOCKS", 12)
-    async with local_cluster(index=index) as cluster:
+    async with local_cluster(overrides=BY_HEIGHTS, index=index) as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
         (await send_transfer(ledger)).check()
@@ -282,7 +283,7 @@ async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(mon
 @pytest.mark.parametrize("index", [False, True])
 async def test_a_payment_that_settled_with_new_keys_is_not_replaced_after_a_crash(tmp_path, monkeypatch, index):
     monkeypatch.setattr("p2pledger.client.api.sending.deliveries._VALIDITY_BLOCKS", 12)
-    async with local_cluster(directory=tmp_path / "cluster", index=index) as cluster:
+    async with local_cluster(overrides=BY_HEIGHTS, directory=tmp_path / "cluster", index=index) as cluster:
         key, outbox = new_key(), tmp_path / "outbox"
         other, options = await ledger_with(cluster, key), {"member": "broker-2", "keys": [key], "outbox": outbox}
         async with p2pledger.connect(cluster.directory, **options) as ledger:
