@@ -137,6 +137,7 @@ if TYPE_CHECKING:
         Transcript,
         Version,
         batch_digest,
+        begin_exact_levels,
         block_events,
         changed_records,
         compiler,
@@ -146,6 +147,7 @@ if TYPE_CHECKING:
         empty_state,
         encode_batch,
         encode_value,
+        end_exact_levels,
         expand_page,
         filter_add,
         filter_has,
@@ -215,6 +217,7 @@ else:
         Transcript = _chosen.Transcript
         Version = _chosen.Version
         batch_digest = _chosen.batch_digest
+        begin_exact_levels = _chosen.begin_exact_levels
         block_events = _chosen.block_events
         changed_records = _chosen.changed_records
         compiler = _chosen.compiler
@@ -224,6 +227,7 @@ else:
         empty_state = _chosen.empty_state
         encode_batch = _chosen.encode_batch
         encode_value = _chosen.encode_value
+        end_exact_levels = _chosen.end_exact_levels
         expand_page = _chosen.expand_page
         filter_add = _chosen.filter_add
         filter_has = _chosen.filter_has

@@ -38,6 +38,7 @@ from p2pledger._reference.execute import (
     TABLE_NATIVE,
     TABLE_REPLAY,
 )
+from p2pledger._reference.frames import begin_exact_levels, end_exact_levels
 from p2pledger._reference.hashing import pow_search, sha256_many, sha512_many
 from p2pledger._reference.keccak import keccak256
 from p2pledger._reference.merkle import (

@@ -4,8 +4,7 @@
     the stack that the caller has used          exactly ``STACK_LEVELS`` levels. The rest is filled with empty frames
     the levels that a library's caches save     at most ``MAX_CALL_DEPTH`` nested calls of the file's own functions,
                                                 so that its recursion ends far from the last level
-    whether Python checks the limit at a frame  a check in each of the file's functions and generator expressions.
-                                                Some specialised instructions enter a frame without one
+    the levels that specialised calls take      one level and one check of the limit for each frame, also in libraries
     the levels that the ledger's code takes     RecursionError before it enters that code with too few levels left
     the entries of ``functools`` caches         empty caches. A hit takes less stack than a miss
     the decimal context, and context variables  a copy of the decimal context that the file has set, and no variables
@@ -31,6 +30,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import FrameType, ModuleType
 from typing import Any, Final
 
+from p2pledger import core
 from p2pledger.primitives.applications.effects import FILES, StandIn, hide_effects
 from p2pledger.primitives.applications.metering.guards import GUARDS
 from p2pledger.primitives.applications.metering.meter import ACTIVE_METER, Meter, active_meter
@@ -51,7 +51,7 @@ MAX_CALL_DEPTH: Final = 50
 _DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
 _CHAIN_GUARD: Final = "__p2pledger_chain__"
-"""It is ``islice``. A generator that is resumed from C always checks the limit on recursion."""
+"""It is ``islice``. A generator that is resumed from C checks the limit on recursion with either core."""
 _VERSION_MARK: Final = "__p2pledger_version__"
 """A global variable that is equal in all modules of one version."""
 OwnImporter = Callable[[str, Sequence[str], int], ModuleType | None]
@@ -135,11 +135,15 @@ def run_isolated[T](
         ACTIVE_METER.set(meter)
         decimal.setcontext(arithmetic.copy())
         ignore_warnings()
+        core.begin_exact_levels()
         try:
             return function(*arguments, **options)
         finally:
-            if meter is not None and meter.generators:
-                meter.close_generators()
+            try:
+                if meter is not None and meter.generators:
+                    meter.close_generators()
+            finally:
+                core.end_exact_levels()
 
     try:
         return contextvars.Context().run(call_with_stack, _START_LEVELS, start)

@@ -14,6 +14,7 @@ from dataclasses import replace
 import pytest
 
 import p2pledger
+from p2pledger import core
 from p2pledger.application import Account, Nondeterministic
 from p2pledger.engine.directory.applications import genesis_entry, read_application
 from p2pledger.engine.ledger.books import Books
@@ -195,6 +196,61 @@ def test_the_limit_on_recursion_does_not_depend_on_specialisation(tmp_path):
     block = sandbox.build([sandbox.sign_call("recurse", by="alice", depth=depth) for depth in range(40, 420, 10)])
     assert len(receipts_at_depths(sandbox, block)) == 1
     assert {receipt.succeeded for receipt in sandbox.execute(block).receipts()} == {True, False}
+
+
+COPYING = """
+import collections, copy, dataclasses, heapq
+
+@dataclasses.dataclass
+class Link:
+    rest: object
+
+def nest(wrap, depth):
+    value = {}
+    for _ in range(depth):
+        value = wrap(value)
+    return value
+
+USES = {
+    "asdict": lambda depth: dataclasses.asdict(nest(Link, depth)),
+    "chain": lambda depth: nest(collections.ChainMap, depth)["key"],
+    "deepcopy": lambda depth: copy.deepcopy(json.loads("[" * depth + "]" * depth)),
+    "equal": lambda depth: nest(Link, depth) == nest(Link, depth),
+    "merge": lambda depth: list(nest(heapq.merge, depth)),
+    "repr": lambda depth: repr(nest(Link, depth)),
+}
+
+class Trial:
+    def __init__(self, how, depth, levels):
+        with contextlib.suppress(KeyError):
+            Trial(how, depth, levels - 1) if levels else USES[how](depth)
+
+class App(Application):
+    @transaction
+    def use(self, ctx: Context, how: str, depth: int) -> None:
+        Trial(how, depth, 20)
+"""
+
+
+@pytest.mark.skipif(not core.compiled, reason="only the compiled core can turn specialised calls off")
+@pytest.mark.parametrize("rules", [9, 10])
+@pytest.mark.parametrize("how", ["asdict", "chain", "deepcopy", "equal", "merge", "repr"])
+def test_recursion_in_a_library_ends_at_one_depth_however_often_it_has_run(tmp_path, how, rules):
+    """Once it is specialised, the call of a class takes two levels, and a subscript or a generator checks no limit."""
+    application = write(tmp_path / "a.py", COPYING)
+    sandbox = Sandbox(["alice"], application=application, rules=rules, check_determinism=False)
+
+    def fails(depth):
+        try:
+            sandbox.call("use", by="alice", how=how, depth=depth)
+        except p2pledger.Refused as refusal:
+            return "RecursionError" in str(refusal) or refusal
+        return False
+
+    # The method and its 21 objects leave about 375 levels, and each part of these values takes one or two.
+    levels_per_part = 2 if how in ("deepcopy", "repr") else 1
+    for _ in range(3):
+        assert [fails(levels // levels_per_part) for levels in (368, 380)] == [False, True]
 
 
 LAST_LEVELS = """

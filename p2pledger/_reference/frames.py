@@ -1,0 +1,14 @@
+"""Makes the limit on recursion independent of how often code has run.
+
+Python specialises an instruction after its first runs, and then enters frames in another way. The call of a class takes
+two levels instead of one, and a property, a subscript or a generator is entered without a check of the limit. With a
+frame evaluator (PEP 523) it takes none of these shortcuts. Only C can install one, so this core changes nothing.
+"""
+
+
+def begin_exact_levels() -> None:
+    """Let each frame take one level and check the limit, in all threads. Calls of Python functions become slower."""
+
+
+def end_exact_levels() -> None:
+    """Undo one call of ``begin_exact_levels``."""
