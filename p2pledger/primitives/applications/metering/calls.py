@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from random import Random, SystemRandom, random
 from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, WrapperDescriptorType
-from typing import Any, Final
+from typing import Any, Final, SupportsAbs
 
 from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.meter import LOADING, LimitExceeded, Meter, active_meter, state_error
@@ -88,7 +88,7 @@ _FORMATTING: Final = _names(builtins="ascii format repr str", pprint="pformat sa
     ("__format__", "__repr__", "__str__", "format", "format_map", "safe_substitute", "substitute")
 )
 _CALLBACK_POSITIONS: Final = {
-    **dict.fromkeys(_names(builtins="filter map", functools="reduce"), 0),
+    **dict.fromkeys(_names(builtins="filter map", functools="reduce", operator="call"), 0),
     **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
     **dict.fromkeys(_names(itertools="accumulate groupby"), 1),
 }
@@ -99,9 +99,10 @@ _TAKING_KEYS: Final = _names(
     itertools="groupby",
 ) | {"sort"}
 _CALLBACK_KEYWORDS: Final = {
-    **dict.fromkeys(_TAKING_KEYS, "key"),
-    "itertools.accumulate": "func",
-    "json.dumps": "default",
+    **dict.fromkeys(_TAKING_KEYS, ("key",)),
+    "itertools.accumulate": ("func",),
+    "json.dumps": ("default",),
+    "json.loads": ("array_hook", "object_hook", "object_pairs_hook"),
 }
 """Any other function may keep such an argument as a value, as ``dict`` does."""
 _TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
@@ -118,7 +119,7 @@ _UNREPEATABLE: Final = {
     ),
     **dict.fromkeys(_names(time="ctime localtime mktime"), _READS_ZONE),
     **dict.fromkeys(
-        _names(posix="getrandom urandom", uuid="uuid1 uuid4 uuid6 uuid7")
+        _names(posix="getrandom urandom", uuid="getnode uuid1 uuid4 uuid6 uuid7")
         | _names(secrets="randbelow token_bytes token_hex token_urlsafe"),
         "differs between validators: count in ctx.store, or let the caller give the value",
     ),
@@ -156,13 +157,21 @@ _CHANGING_METHODS: Final = frozenset(
     "extendleft insert intersection_update move_to_end pop popitem popleft put remove resize reverse rotate setdefault "
     "sort subtract symmetric_difference_update take_bytes update".split()
 )
+_LASTING: Final = (type, ModuleType, type(SupportsAbs[int]))
+"""Classes, modules, and an alias such as ``Box[int]``, which passes each assignment on to its class."""
 _CONTAINERS: Final = (dict, frozendict, list, set, deque)
 _BUILT_FROM_ITEMS: Final = (*_CONTAINERS, tuple, frozenset, *TEXTS)
 _PATTERN_FUNCTIONS: Final = {
-    **dict.fromkeys(("findall", "finditer", "fullmatch", "match", "prefixmatch", "search", "split"), 1),
+    **dict.fromkeys(("findall", "finditer", "fullmatch", "match", "prefixmatch", "scanner", "search", "split"), 1),
     **dict.fromkeys(("sub", "subn"), 2),
 }
 """The position of the text among the arguments of each function of ``re``. ``re.match`` is named ``prefixmatch``."""
+_WIDE_SPEC: Final = re.compile(r"\{|\d{3}")
+"""A format specification with a nested field, or with a long number."""
+_COMPARING: Final = _names(builtins="max min sorted", operator="contains eq ge gt le lt ne") | frozenset(
+    ("count", "index", "remove", "sort")
+)
+"""These compare their arguments or their items, unless they get a key."""
 _SHARED_RANDOM: Final = random.__self__  # type: ignore[attr-defined]
 
 
@@ -260,8 +269,9 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
         if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
             arguments[0] = list(arguments[0])
         _charge(meter, receiver, name, arguments, options)
-        if name == "format" and isinstance(receiver, str) and _has_nested_fields(receiver):
-            function, arguments, options = _ChargedFormatter().vformat, [receiver, arguments, options], {}
+        if name in ("format", "format_map") and isinstance(receiver, str) and _may_be_wide(receiver):
+            values = (arguments, options) if name == "format" else ((), *arguments)
+            function, arguments, options = _ChargedFormatter().vformat, [receiver, *values], {}
     if function is functools.partial:
         return _GuardedPartial(*arguments, **options)
     result = function(*arguments, **options)
@@ -298,8 +308,9 @@ def _guard_callbacks(name: str, arguments: list[Any], options: dict[str, Any]) -
         arguments[:1] = map(uncounted, arguments[:1])
     elif (position := _CALLBACK_POSITIONS.get(name, len(arguments))) < len(arguments):
         arguments[position] = _guard_callback(arguments[position])
-    if (keyword := _CALLBACK_KEYWORDS.get(name, "")) in options:
-        options[keyword] = _guard_callback(options[keyword])
+    for keyword in _CALLBACK_KEYWORDS.get(name, ()):
+        if keyword in options:
+            options[keyword] = _guard_callback(options[keyword])
 
 
 def _guard_factory(factory: object) -> object:
@@ -347,7 +358,7 @@ def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any
 def require_writable(target: Any) -> Any:
     """Return an object whose attribute or item is about to change. Raises TypeError if that would outlive the call."""
     if meter := active_meter():
-        if isinstance(target, type | ModuleType):
+        if isinstance(target, _LASTING):
             raise state_error(target.__name__)
         meter.require_unsealed(target)
     return target
@@ -365,8 +376,9 @@ def _charge(meter: Meter, receiver: Any, name: str, arguments: list[Any], option
         meter.spend(sum(map(copying_steps, arguments[1:])))
     else:
         reads_receiver = name not in _PARTIAL_METHODS and not (name == "remove" and isinstance(receiver, SETS))
+        is_compared = name in _COMPARING and options.get("key") is None
         for each in (receiver if reads_receiver else None, *arguments, *options.values()):
-            meter.spend(reading_steps(each, meter.left))
+            meter.spend(reading_steps(each, meter.left, is_compared=is_compared))
     # Arguments that a price cannot handle are wrong, and the function itself says why.
     with suppress(TypeError, ValueError, AttributeError, LookupError, re.error):
         if name.startswith("re.") or type(receiver) is re.Pattern:
@@ -412,12 +424,12 @@ def _charge_regular_expression(
     charge_pattern(meter, pattern, text, range(first, (first if name.endswith("match") else len(text)) + 1))
 
 
-def _has_nested_fields(template: str) -> bool:
-    return any("{" in (spec or "") for _, _, spec, _ in _ChargedFormatter().parse(template))
+def _may_be_wide(template: str) -> bool:
+    return any(_WIDE_SPEC.search(spec or "") for _, _, spec, _ in _ChargedFormatter().parse(template))
 
 
 class _ChargedFormatter(string.Formatter):
-    """Formats like ``str.format``, and charges for widths that come from the arguments."""
+    """Formats like ``str.format``, and charges for each field's width and precision."""
 
     def format_field(self, value: Any, format_spec: str) -> Any:
         if meter := active_meter():

@@ -40,7 +40,7 @@ def _read(value: Any) -> Any:
     if type(value) is int and _NEGATIVE_SMALL < value < _SMALL:
         return value
     if meter := active_meter():
-        meter.spend(reading_steps(value, meter.left))
+        meter.spend(reading_steps(value, meter.left, is_compared=True))
     return value
 
 

@@ -62,14 +62,16 @@ def copying_steps(value: Any) -> int:
     return _scalar_steps(value)
 
 
-def reading_steps(value: Any, limit: int) -> int:
+def reading_steps(value: Any, limit: int, *, is_compared: bool = False) -> int:
     """Return the steps for reading all of a value, as a comparison or ``repr`` does. It stops counting above ``limit``.
 
-    An item counts each time that it occurs, except inside itself.
+    An item counts each time that it occurs, except inside itself. Raises RecursionError if the value ``is_compared``
+    and has a cycle of collections. Python would follow that in C until the stack is full, which takes seconds.
     """
     if type(value) in _SCALARS:
         return _scalar_steps(value)
     steps, path = 0, {0: iter((value,))}
+    records: set[int] = set()
     while path and steps <= limit:
         for item in next(reversed(path.values())):
             if type(item) is str:
@@ -85,11 +87,24 @@ def reading_steps(value: Any, limit: int) -> int:
                     break
                 if (fields := _fields_of(item)) is not None:
                     steps, path[id(item)] = steps + _RECORD_STEPS + len(fields), iter(fields)
+                    records.add(id(item))
                     break
                 steps += _scalar_steps(item)
+            elif is_compared:
+                steps += _distance_to_record(reversed(path), id(item), records)
         else:
             path.popitem()
     return steps
+
+
+def _distance_to_record(ancestors: Iterator[int], cycle_start: int, records: set[int]) -> int:
+    """Return the collections below the nearest record of a cycle. Python's limit on recursion ends such a cycle."""
+    for distance, ancestor in enumerate(ancestors):
+        if ancestor in records:
+            return distance
+        if ancestor == cycle_start:
+            break
+    raise RecursionError("a list or a dict that contains itself cannot be compared: use 'is', or compare a key")
 
 
 def comparing_steps(value: object) -> int:

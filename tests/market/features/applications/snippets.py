@@ -182,6 +182,9 @@ WORDS = "'red green blue cyan pink grey teal plum'.split()"
 SORTED_WORDS = ["blue", "cyan", "green", "grey", "pink", "plum", "red", "teal"]
 
 ORDINARY = [
+    "return ['{:>120}|{a!r:.100}'.format(1, a='x'), '{a:0100,d}'.format_map({'a': n}), json.loads('{}', object_hook=len)]",
+    "root = {'name': 'a'}\nroot['root'] = root\nreturn [str(root), len(sorted([root, root], key=len)), root['root'] is root]",
+    "first = Page([])\nfirst.lines.append([first])\nreturn [first == Page([]), first.lines == []]",
     "return sum(each * each for each in range(n) if each % 3)",
     "return [a + b for a in 'abc' for b in 'xy' if a != 'b']",
     "rows = {'a': [1]}\nrows['a'] += [2]\nrows['a'][0] *= 5\nrows['a'][1:] += [3]\nreturn rows",
@@ -244,6 +247,7 @@ ORDINARY = [
 """Each gives the same result with and without metering."""
 
 ORDERED = {
+    f"return list(json.loads(json.dumps({WORDS}), array_hook=set))": SORTED_WORDS,
     f"return list(set({WORDS}))": SORTED_WORDS,
     f"return [*frozenset({WORDS})]": SORTED_WORDS,
     f"return ','.join({{word for word in {WORDS}}}).split(',')": SORTED_WORDS,
@@ -266,6 +270,12 @@ ORDERED = {
 }
 
 ENDLESS = [
+    "f'{{:>{n}}}'.format(1)",
+    "f'{{a:>{n}}}'.format_map({'a': 1})",
+    "'{a:>{n}}'.format_map({'a': 1, 'n': n})",
+    "f'{{:.{n // 10**7}f}}'.format(fractions.Fraction(1, 3))",
+    "re.compile('(a+)+$').scanner('a' * 60 + '!').match()",
+    "operator.call(pow, 10, n)",
     "for _ in range(n): pass",
     "while True: pass",
     "while True:\n    try:\n        while True: pass\n    except BaseException:\n        pass",
@@ -360,6 +370,9 @@ ENDLESS = [
 """With a large ``n``, each would take minutes, or all the memory."""
 
 STATEFUL = [
+    "class Box[T]: pass\nBox[int].last = n",
+    "json.loads('[]', array_hook=NESTED['rates'].append)",
+    "json.loads('{}', object_hook=NESTED['rates'].append)",
     "CACHE['fee'] = 5",
     "alias = CACHE\nalias.setdefault('fee', 5)",
     "dict.update(CACHE, fee=5)",
@@ -396,6 +409,8 @@ STATEFUL = [
 ]
 
 UNREPEATABLE = [
+    "uuid.getnode()",
+    "operator.call(time.time_ns)",
     "return f'{Basket().tags.copy}'",
     "return str(word for word in 'ab')",
     "return '{}'.format(map(str, [1]))",

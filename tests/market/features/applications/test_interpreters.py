@@ -33,7 +33,7 @@ def test_the_guards_know_each_function_by_the_name_that_this_python_gives_it():
     tables = [each for each in vars(calls).values() if isinstance(each, frozenset | set | dict)]
     listed = {name for table in (*tables, prices.FUNCTION_PRICES) for name in table if "." in name}
     listed |= {f"re.{name}" for name in calls._PATTERN_FUNCTIONS}
-    for dotted in listed - {"datetime.now", "datetime.today", "datetime.utcnow", "posix.getrandom"}:
+    for dotted in listed - {"datetime.now", "datetime.today", "datetime.utcnow", "posix.getrandom", "re.scanner"}:
         module, _, name = dotted.partition(".")
         assert calls._identify(getattr(importlib.import_module(module), name))[1] in listed, dotted
 

@@ -59,6 +59,15 @@ def test_a_set_with_items_of_equal_rank_has_no_order(tmp_path):
         sandbox.call("run_0", by="alice", n=2)
 
 
+@pytest.mark.parametrize("use", ["a == b", "a in [b]", "[a].index(b)", "sorted([[a], [b]])", "Page([a]) == Page([b])"])
+def test_collections_that_contain_themselves_are_not_compared(tmp_path, use):
+    """Python would recurse in C until the block's stack is full, which takes seconds and half a gigabyte."""
+    body = f"a, b = {{}}, {{}}\na['children'], b['children'] = [{{'parent': a}}], [{{'parent': b}}]\n{use}"
+    (path := tmp_path / "a.py").write_text(HEAD + snippets.application_of([body]))
+    with pytest.raises(p2pledger.Refused, match="contains itself cannot be compared"):
+        Sandbox(["alice"], application=f"{path}:App", check_determinism=False).call("run_0", by="alice", n=1)
+
+
 UNMETERABLE = """
 import datetime, random, time
 VALUE = %s
