@@ -14,6 +14,7 @@ from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.serving.environment import explain_other_result
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
@@ -84,5 +85,14 @@ class Execution:
         network_id = self._genesis.network_id
         batches = [core.scan_batch(self._finals.batch(digest), network_id, self._limits) for digest in block.digests]
         outcome = execute_block(self.version, batches, header=header, spec=self._spec)
+        if self._genesis.application and block.height < self._finals.newest_height():
+            self._require_certified_result(block.height, outcome)
         self._stand(block, outcome.version)
         return block, outcome, batches
+
+    def _require_certified_result(self, height: int, outcome: Outcome) -> None:
+        """Raise NodeStopped if another Python or library has changed a block's result, before it enters a history."""
+        child = Block.decode(self._finals.block(height + 1)).header
+        if (child.parent_state_root, child.parent_receipts_root) != outcome.roots:
+            if stop := explain_other_result(self.version, self._genesis, height):
+                raise stop

@@ -6,13 +6,18 @@ import sys
 import threading
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 
 import pytest
 
 import p2pledger
 from p2pledger import sync
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.market.index.execution import Execution
 from p2pledger.primitives.chain.genesis import PYTHON_VERSION
+from p2pledger.primitives.errors import NodeStopped
 from p2pledger.validation import Sandbox
 from tests.cli.commands import environment
 from tests.cluster.institutions.market import KEEPER, TIMEOUT_S
@@ -140,7 +145,7 @@ SPINNING = """
 """
 
 
-def found_in_release(market, names, application, python, variables):
+def found_in_release(market, names, application, python, variables, **settings):
     """Found a network with the commands of an earlier release, and start its nodes."""
 
     def run(*words):
@@ -160,6 +165,7 @@ def found_in_release(market, names, application, python, variables):
     for name in names:
         run("node", "join", market.network, "-d", name)
         run("application", "install", application, "-d", name)
+        market.set(name, **settings)
     market.start(*names, python=python, **variables)
     for name in names:
         run("node", "status", "--wait", TIMEOUT_S, "-d", name)
@@ -245,8 +251,67 @@ def test_verify_names_the_release_for_a_block_whose_result_needs_python_3_11(mar
     assert refused.code != 0
     assert f"block {height:,} gives another result here" in refused.talk
     assert "release 0.7.0 in Python 3.11" in " ".join(refused.talk.split())
+    genesis = load_genesis(folder := market.folder("A"))
+    with closing(FinalBlockReader(folder, genesis.network_id, None)) as finals:
+        index = Execution(folder, genesis, finals, height - 1)
+        while index.block.height < height - 1:
+            index.execute_next()
+        with pytest.raises(NodeStopped, match=f"block {height:,} gives another result here"):
+            index.execute_next()
     command = [python, "-m", "p2pledger", "verify", "--installed", "-d", market.home / "A"]
     subprocess.run(command, env=environment(**release), check=True)
+
+
+@pytest.mark.usefixtures("new_interpreters")
+def test_a_network_whose_calls_need_python_3_11_moves_from_later_snapshots(market):
+    release = environment_of(program_of("fe8463c5", python=(python := find_python_3_11())))
+    found_in_release(market, "ABCD", write(market.home / "first.py", QUOTING), python, release, snapshot_every=4)
+
+    def share(heads, name="B"):
+        return market.at(name, "application", "call", "share", f"heads={heads}", "--by", name)["height"]
+
+    def await_snapshots(names, height):
+        folders = [market.folder(name) / "snapshots" for name in names]
+        while not all(any(int(path.stem) > height for path in each.glob("*.snapshot")) for each in folders):
+            share(4)
+
+    def move(name):
+        market.stop(name)
+        market.start(name)
+
+    def begin_at_snapshot(name):
+        for path in market.folder(name).glob("chain.db*"):
+            path.unlink()
+        for folder in "snapshots", "state":
+            shutil.rmtree(market.folder(name) / folder)
+        market.set(name, from_snapshot=True)
+        market.start(name)
+        market.healthy(name)
+        move(name)
+        assert market.healthy(name)["state"] == "voting"
+
+    await_snapshots("ABCD", share(0))
+    move("D")
+    market.healthy("D")
+
+    await_snapshots("ABC", share(0))  # One node has the new release, and stops.
+    assert market.nodes["D"].wait(TIMEOUT_S) != 0
+    begin_at_snapshot("D")
+
+    await_snapshots("C", share(4))
+    move("C")
+    market.healthy("C")
+    # Two nodes run each release, so the network pauses after this call until a third has moved.
+    market.tried("B", "application", "call", "share", "heads=0", "--by", "B", "--timeout", 3)
+    move("B")
+    market.healthy("B")
+    await_snapshots("BCD", share(4))
+
+    assert market.nodes["A"].wait(TIMEOUT_S) != 0  # It has the old release.
+    begin_at_snapshot("A")
+    share(5, "A")
+    market.stop("A")
+    assert market.at("A", "verify", "--installed")["ok"]
 
 
 def test_a_vote_names_a_later_python_and_then_a_node_in_this_one_does_not_start(market):
