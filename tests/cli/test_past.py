@@ -284,9 +284,10 @@ def test_a_day_ends_by_the_calendar_of_the_register(p2pledger: Command) -> None:
         done = p2pledger("asset", "holders", BOND, "--at", days[0], "--directory", cluster.directory)
         assert "1,000,001" in done.data
         assert f"the day ended at {days[0]} 15:59:59 UTC, by calendar SHANGHAI" in done.talk
-        ledger.market.set_calendar(
-            by="CCDC", name="LONDON", utc_offset="+00:00", weekend="", holidays="", opening_minute="09:00",
-            cut_off_minute="17:00", settlement_minute="14:00", late="refuse",
-        ).check()  # fmt: skip
+        with accept_risk("default-calendar"):  # It replaces the calendar that the bank's register borrows.
+            ledger.market.set_calendar(
+                by="CCDC", name="LONDON", utc_offset="+00:00", weekend="", holidays="", opening_minute="09:00",
+                cut_off_minute="17:00", settlement_minute="14:00", late="refuse",
+            ).check()  # fmt: skip
         for command in (("asset", "holders"), ("asset", "action", "list")):
             assert "by calendar SHANGHAI" in p2pledger(*command, BOND, "--at", days[0], "-d", cluster.directory).talk
