@@ -25,6 +25,7 @@ ALLOWED = {
     ("lab/sim/run.py", "self.genesis.rules != FIRST_RULES"),  # It selects a checker, and changes no result.
     # This asks whether an older release can read a store, and changes no block's result.
     ("engine/storage/writer.py", "self.group_writer.rules_version >= _FIRST_RULES_WITH_FILES"),
+    ("_reference/execute.py", "rules_version >= DEADLINES_VERSION"),  # The reference core cannot import the gates.
     # These decide what the tools refuse, and which parameters a new genesis gets.
     ("primitives/chain/retired_rules.py", "rules_version < _OLDEST_BUSINESS_RULES"),
     ("primitives/chain/genesis.py", "self.rules >= _FIRST_RULES_WITH_DEFAULTS"),

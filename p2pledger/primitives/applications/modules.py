@@ -68,6 +68,7 @@ class Modules:
         parent = self._load(above) if above else None
         if name not in self.by_name:  # The parent may have imported it.
             module = self.by_name[name] = ModuleType(f"{self._prefix}.{name}".removesuffix("."))
+            del module.__spec__  # If it is None, formatting a traceback through the module gives a DeprecationWarning.
             sys.modules[module.__name__] = module  # Dataclasses and annotations look their module up.
             if (path := self._paths.get(name)) is not None:
                 source, import_own = self._package.files[path], partial(self._import, path)
