@@ -30,6 +30,7 @@ def play(business, kind, seed, tally=None, disturbances=()):
     with cached_rows():
         for _ in walker.play(episode, kinds=()):
             pass
+        walker.send([], max(walker.stage.now_ms + 1, episode.at(0, 0.1)))  # A split begins after five minutes.
         walker.pause(0)
         walker.finish()
 
