@@ -139,6 +139,7 @@ CALL_A_PARSER = {
     "services/importing/gleif.py": "files of gigabytes, as a stream with limits on each record",
     "engine/signers/example.py": "a program to copy, which imports nothing of the package",
     "engine/signers/pkcs11_driver.py": "the requests of its parent process",
+    "engine/server/hosting/fork_server.py": "the requests of its parent process",
     "oversight/data/sql.py": "the output of its own worker, which has a memory limit",
     "oversight/data/exceptions.py": "rows that it wrote itself",
     "lab/bench/links.py": "the output of its own child process",

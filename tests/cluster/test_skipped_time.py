@@ -111,7 +111,7 @@ async def test_a_node_that_finds_an_advance_and_a_transaction_waiting_takes_the_
         for number in range(10):  # Trio runs the tasks that are ready in a random order.
             operations = [await ledger.operation("open_channel", owner="broker-1", channel=f"late-{number}")]
             payer, keypairs = await ledger.signing(operations)
-            body = await client.draft(operations, payer)
+            body = await client.draft(operations, payer, valid_heights=1_000)  # A deadline would pass.
             await wait_at_rest(cluster)
             end_ms = await ledger.clock_ms() + DAY_MS
             async with descheduled(cluster) as nursery:

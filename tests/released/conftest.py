@@ -7,6 +7,12 @@ from tests.cli.conftest import p2pledger
 __all__ = ["p2pledger"]
 
 
+@pytest.fixture(autouse=True)
+def _no_fork_server(monkeypatch):
+    """Today's ``Cluster`` also starts the nodes of releases here, and those have no fork server."""
+    monkeypatch.setattr("p2pledger.engine.system.is_fork_safe", lambda: False)
+
+
 @pytest.fixture
 def run(p2pledger):
     def run(words, directory="cluster", code=0):

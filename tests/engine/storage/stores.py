@@ -35,6 +35,9 @@ class StoreKeeper:
         self.store.close()
         return self._open(fresh=False)
 
+    def close(self) -> None:
+        self.store.close()
+
     def lose_votes(self) -> Recovery:
         self.store.close()
         (self.directory / "node" / "votes.db").unlink()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack, closing
 from itertools import count
 from pathlib import Path
 
@@ -15,4 +16,5 @@ pytestmark = pytest.mark.slow
 
 def test_the_store_satisfies_the_archive_contract(tmp_path: Path) -> None:
     directories = (tmp_path / str(number) for number in count())
-    check_archive(lambda: StoreKeeper(next(directories)))
+    with ExitStack() as stack:
+        check_archive(lambda: stack.enter_context(closing(StoreKeeper(next(directories)))))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -59,7 +60,8 @@ def test_the_disk_keeps_what_a_node_relies_on() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_the_disk_says_what_the_store_says(seed: int, tmp_path: Path) -> None:
-    check_alike(DiskKeeper(), StoreKeeper(tmp_path), seed, 60)
+    with closing(StoreKeeper(tmp_path)) as keeper:
+        check_alike(DiskKeeper(), keeper, seed, 60)
 
 
 def test_a_disk_that_never_ran_remembers_nothing() -> None:

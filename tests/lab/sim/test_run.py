@@ -246,7 +246,7 @@ def echo_the_end_of_an_epoch(patch: pytest.MonkeyPatch) -> None:
     [
         pytest.param(5, partial(answer_peers_that_are_level, is_same_epoch=True), id="help within an epoch"),
         pytest.param(11, partial(answer_peers_that_are_level, is_same_epoch=False), id="help at an epoch's start"),
-        pytest.param(43, echo_the_end_of_an_epoch, id="help after an epoch's first block"),
+        pytest.param(109, echo_the_end_of_an_epoch, id="help after an epoch's first block"),
     ],
 )
 def test_a_network_around_the_world_settles_and_comes_to_rest(

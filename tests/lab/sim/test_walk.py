@@ -171,13 +171,13 @@ def test_a_side_may_be_matched_in_the_block_that_locks_its_trade():
 
 @pytest.mark.slow
 def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap(monkeypatch):
-    # The seed reaches the gap only with the draws of rules version 9, and an upgrade to it.
+    # The seed reaches the gap only with the draws of rules version 9, an upgrade to it, and blocks of 20 ms.
     monkeypatch.setattr(walk, "NEWEST_RULES", 9)
     monkeypatch.setattr(walk, "_KINDS", [kind for kind in walk._KINDS if kind.exists_in(9)])
     monkeypatch.setattr(
         walk, "_BY_FEATURE", [[kind for kind in some if kind.exists_in(9)] for some in walk._BY_FEATURE]
     )
-    outcome = run_walk(replace(draw_scenario(842_425), rules=8))
+    outcome = run_walk(replace(draw_scenario(842_425), rules=8, floor_ms=0))
     assert (outcome.violations, "recovery: stop without blocks" in dict(outcome.reached)) == ((), True)
 
 

@@ -49,7 +49,8 @@ def test_a_crash_keeps_its_traceback(tmp_path: Path) -> None:
 def test_a_full_disk_is_reported_once_and_without_a_traceback(tmp_path: Path) -> None:
     script = (
         "from pathlib import Path; from p2pledger.engine.server.observability.journal import Journal; "
-        "journal = Journal(Path('disk/node.log'), level='info'); [journal.write('info', 'closed') for _ in range(3)]"
+        "journal = Journal(Path('disk/node.log'), level='info'); [journal.write('info', 'closed') for _ in range(3)]; "
+        "journal.close()"
     )
     with own_disk(tmp_path / "disk", 1) as disk:
         disk.fill()

@@ -90,7 +90,8 @@ def test_pruning_frees_disk_and_the_remainder_verifies_and_proves(tmp_path: Path
     assert pruned.differs_at(replace(whole, block_ids=(*whole.block_ids[:-1], b""))) == whole.height
     with store_of(config) as store:
         for height in (pruned.first_height, pruned.height):
-            assert check_finality(export_finality(GENESIS, store, height).encode()).header.height == height
+            proof = export_finality(GENESIS, store, height).encode()
+            assert check_finality(proof, genesis_hash=GENESIS).header.height == height
         with pytest.raises(Pruned, match=f"from height {pruned.first_height} on"):
             export_finality(GENESIS, store, pruned.first_height - 1)
 
