@@ -11,12 +11,13 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger import rules_in_force
-from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.lab.sim.real_storage import RealStorage
+from p2pledger.lab.sim.scenario import Fault, Scenario
 from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.governance import key_replacement
 from p2pledger.market.features.validators import seats
 from p2pledger.primitives.chain.transactions import Issue, SetValidators
-from tests.lab.sim import campaign, walk
+from tests.lab.sim import campaign
 from tests.lab.sim.walk import WalkMarket, draw_scenario, run_walk
 from tests.market.market_world import account
 from tests.market.walk.stage import COINS
@@ -171,13 +172,19 @@ def test_a_side_may_be_matched_in_the_block_that_locks_its_trade():
 
 @pytest.mark.slow
 def test_a_peer_that_withholds_pruned_blocks_does_not_hide_the_gap(monkeypatch):
-    # The seed reaches the gap only with the draws of rules version 9, an upgrade to it, and blocks of 20 ms.
-    monkeypatch.setattr(walk, "NEWEST_RULES", 9)
-    monkeypatch.setattr(walk, "_KINDS", [kind for kind in walk._KINDS if kind.exists_in(9)])
-    monkeypatch.setattr(
-        walk, "_BY_FEATURE", [[kind for kind in some if kind.exists_in(9)] for some in walk._BY_FEATURE]
-    )
-    outcome = run_walk(replace(draw_scenario(842_425), rules=8, floor_ms=0))
+    """The only honest archive is away while the others prune, so only the withholder offers its next block."""
+    store = RealStorage._stored
+
+    def store_with_pruning(storage, machine, scenario):
+        storage._archives = ["node-3"]
+        stored = store(storage, machine, scenario)
+        stored.config = replace(stored.config, snapshot_every=3, keep_blocks=0 if stored.name == "node-3" else 2)
+        return stored
+
+    monkeypatch.setattr(RealStorage, "_stored", store_with_pruning)
+    absence, withholder = Fault("restart", 1_500_000, 4_500_000, ("node-3",), 1), ("node-1", "withholder")
+    scenario = replace(draw_scenario(842_425), seed=1, floor_ms=0, faults=(absence,), byzantine_nodes=(withholder,))
+    outcome = run_walk(scenario)
     assert (outcome.violations, "recovery: stop without blocks" in dict(outcome.reached)) == ((), True)
 
 
