@@ -61,11 +61,13 @@ OwnImporter = Callable[[str, Sequence[str], int], ModuleType | None]
 class _Run:
     """The caches of one run, and whether it has met a MemoryError."""
 
-    __slots__ = ("caches", "lacks_memory")
+    __slots__ = ("caches", "lacks_memory", "recursion_limit")
 
     def __init__(self) -> None:
         self.caches: dict[object, Any] = {}
         self.lacks_memory = False
+        self.recursion_limit = sys.getrecursionlimit()
+        """The limit at the start. A version that is not metered can change it."""
 
 
 _run: Final = contextvars.ContextVar[_Run]("run")
@@ -102,10 +104,16 @@ def ledger_entry[**P, T](function: Callable[P, T]) -> Callable[P, T]:
 
     The ledger's prices assume arguments within its limits. So a method pays for reading those that are refused.
     """
+    filler = _descend.__code__
 
     @functools.wraps(function)
     def enter(*arguments: P.args, **options: P.kwargs) -> T:
-        if _levels_left() < LEDGER_LEVELS:
+        try:  # Measuring the depth is slow, and a run with so few frames has most of its levels left.
+            is_shallow = sys._getframe(MAX_CALL_DEPTH).f_code is filler
+            has_reserve = is_shallow and sys.getrecursionlimit() == _run.get().recursion_limit
+        except ValueError, LookupError:  # The whole stack is shorter, or no method is running.
+            has_reserve = False
+        if not has_reserve and _levels_left() < LEDGER_LEVELS:
             raise RecursionError("maximum recursion depth exceeded")
         try:
             return function(*arguments, **options)

@@ -22,6 +22,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.market.conditions.applications import python_history
 from p2pledger.market.features.applications.running import run
 from p2pledger.market.serving.environment import explain_other_result, find_obstacle
+from p2pledger.primitives.applications.isolation import LEDGER_LEVELS, STACK_LEVELS, ledger_entry, run_isolated
 from p2pledger.primitives.applications.metering.meter import Meter
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.changes import ActivateRules, SetPython
@@ -519,3 +520,21 @@ def test_a_sandbox_shows_the_exceptions_of_calls_and_wake_ups(tmp_path):
     sandbox.call("plan", by="alice")
     with pytest.raises(p2pledger.P2PLedgerError, match="ValueError: no such lease"):
         sandbox.advance("1s")
+
+
+@pytest.mark.parametrize("removed_levels", [0, 300])
+def test_the_ledger_is_entered_only_with_its_reserve_of_levels(removed_levels):
+    def count_entries():
+        limit, entries = sys.getrecursionlimit(), 0
+        sys.setrecursionlimit(limit - removed_levels)
+        try:
+            while True:
+                entries += at_depth(entries, ledger_entry(lambda: 1))
+        except RecursionError:
+            return entries
+        finally:
+            sys.setrecursionlimit(limit)
+
+    own_levels = 5  # The frames of the run, of this test and of the check.
+    expected = STACK_LEVELS - LEDGER_LEVELS - own_levels - removed_levels
+    assert run_isolated(count_entries, (), {}, decimal.Context(), None) == expected
