@@ -233,10 +233,14 @@ def _execute(
                 codes, at = bytearray(_BLOCK_FULL * columns.count), columns.count if work > most_work else 0
             claims = fulfilments_in(columns) if due.defers_transactions else None
             simple: Sequence[int] = ()
+            follows_call = False
             while at < columns.count:
+                # Calls of the application come in runs, and the core would decline each of them.
+                call = _decode_call(columns, at) if in_bulk and follows_call and claims is None else None
+                tries_bulk = in_bulk and call is None
                 if claims is not None:
                     at = next(claims, columns.count)
-                elif in_bulk and not is_stopped(branch):
+                elif tries_bulk and not is_stopped(branch):
                     mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
                         *(columns, at, block.height, window, least_fee, codes, block.time_ms, block.rules_version),
@@ -251,7 +255,7 @@ def _execute(
                         rules[done + index] = rule
                     if branch.dealings_written or branch.dealings_moved:
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
-                elif in_bulk and surcharges and not surcharges.has_room(columns.maker):
+                elif tries_bulk and surcharges and not surcharges.has_room(columns.maker):
                     # In a stop every simple transaction is deferred now. Decoding a block of them would take too long.
                     simple = simple or columns.work(simple_flag_tables(block.rules_version))
                     while at < columns.count and simple[at]:
@@ -260,7 +264,7 @@ def _execute(
                 if at < columns.count:
                     known_id, data = columns.ids[32 * at : 32 * at + 32], columns.transaction(at)
                     signed = decoded.get(data) if decoded else None
-                    signed = signed or decode_scanned(data, known_id)
+                    signed = signed or call or decode_scanned(data, known_id)
                     lacks_room = surcharges and not surcharges.admit(columns.maker, signed.transaction)
                     if lacks_room or (claims is not None and not only_claims(branch, signed)):
                         receipt, books, paid, rule = _deferred(signed), None, 0, ""
@@ -273,6 +277,7 @@ def _execute(
                             books = claim_deferred(branch, signed, block)
                         except Exception as error:
                             faults.contain(error, signed, block)
+                    follows_call = books is not None and bool(books.call_steps)
                     if books is not None:
                         books.post(branch)
                     values[done + at] = () if books is None else tuple(books.report_entries)
@@ -308,6 +313,12 @@ def _execute(
     block.application_usage.budget_share = block.steps.spent / max(1, block.steps.limit)
     application = sum(block.application_writes), block.application_usage if spec.application else None
     return Outcome(version, ids, joined, state_root, receipts_root, named, due, *details, *application)
+
+
+def _decode_call(columns: core.Columns, at: int) -> SignedTransaction | None:
+    """Return a transaction of a batch if it begins with a call of the application."""
+    signed = decode_scanned(columns.transaction(at), columns.ids[32 * at : 32 * at + 32])
+    return signed if type(signed.transaction.operations[0]) is CallApplication else None
 
 
 def _deferred(signed: SignedTransaction) -> Receipt:

@@ -1,6 +1,7 @@
 """The rule of a call: payments, refusals, limits and queries."""
 
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -8,9 +9,12 @@ from p2pledger import InvalidInput, Keypair, Refused
 from p2pledger.application import Account, InvariantBroken, Nondeterministic, Rejected
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.directory.applications import install_applications
+from p2pledger.market.execution.transition import execute_block_in_python
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT
+from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.validation import Chain, Sandbox
 from tests.market.features.applications.probe import CASH, Probe
@@ -177,3 +181,14 @@ def test_a_closed_network_shows_the_store_only_to_readers_of_everything():
     ):
         with pytest.raises((NoView, NotEntitled), match=r"the application's (state|events|wake-ups)"):
             response_of(read, name, arguments)
+
+
+def test_runs_of_calls_between_transfers_have_the_result_of_strict_order(sandbox, monkeypatch):
+    transfer = Transfer(sandbox.account("alice"), sandbox.account("bob"), asset_id(CASH), 30)
+    take = partial(sandbox.sign_call, "take", by="alice", units=10, pay={CASH: 10})
+    send = partial(sandbox.sign, [transfer], "alice")
+    block = sandbox.build([each() for each in (take, take, send, take, send, send, take, take)])
+    result = sandbox.copy().execute(block)
+    assert result.refused() == dict.fromkeys([5, 7], Reason.INSUFFICIENT_FREE)
+    monkeypatch.setattr("p2pledger.oversight.verification.offline_chain.execute_block", execute_block_in_python)
+    assert sandbox.execute(block).state_root == result.state_root
