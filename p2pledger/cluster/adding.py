@@ -23,7 +23,8 @@ import trio
 
 from p2pledger.client.access.added_nodes import AddedNode, inactive_node_directory
 from p2pledger.client.access.consortium import MAX_VALIDATORS, node_directory
-from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
+from p2pledger.client.access.key_folders import load_keys
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client

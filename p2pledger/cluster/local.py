@@ -36,7 +36,7 @@ from p2pledger.client.access.directory import (
     require_no_foreign_files,
 )
 from p2pledger.client.access.institution import stored_nodes
-from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.access.key_folders import load_keys
 from p2pledger.client.access.remote import open_wallet, refuse_submissions_to_observer
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
 from p2pledger.client.api.client import Client

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.directory import describe_node_faults
-from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.access.key_folders import load_keys
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.sending.deliveries import TransactionIntent

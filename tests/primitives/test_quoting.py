@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
+from p2pledger.client.access.key_folders import load_keys
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import asset_id

@@ -75,7 +75,7 @@ def keys_beside_cards(policy: str) -> set[bytes]:
     """Return the keys of the directories that a written policy's cards are in. A card that was copied has none."""
     from contextlib import suppress
 
-    from p2pledger.client.access.keyfiles import load_keys
+    from p2pledger.client.access.key_folders import load_keys
     from p2pledger.engine.signers.retired import current_path
     from p2pledger.primitives.errors import P2PLedgerError
 
@@ -107,7 +107,8 @@ async def with_key_names(client: Client, operation: Operation, *, names: Mapping
 
 def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:
     """Return the key file of this name, or else the local keys that the draft needs from this party. Needs no node."""
-    from p2pledger.client.access.keyfiles import KeyFile, key_path, load_keys
+    from p2pledger.client.access.key_folders import load_keys
+    from p2pledger.client.access.keyfiles import KeyFile, key_path
     from p2pledger.primitives.errors import BadConfiguration
     from p2pledger.primitives.names import match_known_name
 

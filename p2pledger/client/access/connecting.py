@@ -10,7 +10,8 @@ from pathlib import Path
 import trio
 
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.keyfiles import KeyFile, load_keys
+from p2pledger.client.access.key_folders import load_keys
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.access.remote import RemoteNetwork, open_wallet
 from p2pledger.client.access.rotated_keys import follow_rotations

@@ -19,7 +19,8 @@ from typing import Final
 
 from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.directory import is_institution
-from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
+from p2pledger.client.access.key_folders import load_keys
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path
 from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.genesis import Genesis, GenesisApplication, Member, Register

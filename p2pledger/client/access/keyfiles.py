@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import field
 from hashlib import sha256
-from itertools import islice
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -22,13 +21,10 @@ from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import NameTable
 from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
 _KEY_SCHEMA: Final = "p2pledger.key/1"
 _MAX_STEM_BYTES: Final = 200
-MAX_UNINDEXED: Final = 256
-"""The most key files that are all read at once. A larger folder gets an index (``key_index.py``)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,22 +135,6 @@ def key_path(folder: Path, name: str) -> Path:
     if len(data := stem.encode()) > _MAX_STEM_BYTES:
         stem = f"{data[:128].decode(errors='ignore')}%%{sha256(data).hexdigest()}"
     return folder / f"{stem}.json"
-
-
-def load_keys(directory: Path) -> Mapping[str, Keypair]:
-    """Return the keys in a directory's ``keys/``, by the names in the files. Many keys come as a ``KeyRing``."""
-    try:
-        with os.scandir(directory / "keys") as found:
-            files = sorted(islice((each.name for each in found if each.name.endswith(".json")), MAX_UNINDEXED + 1))
-    except OSError:
-        files = []
-    if len(files) > MAX_UNINDEXED:
-        from p2pledger.client.access.key_index import IndexedKeys
-
-        return IndexedKeys(directory)
-    keys = [KeyFile.load(directory / "keys" / file) for file in files]
-    names = listed_names([(file, key.name) for file, key in zip(files, keys, strict=True)])
-    return NameTable({name: key.keypair for name, key in zip(names, keys, strict=True)})
 
 
 def listed_names(files: Sequence[tuple[str, str]]) -> list[str]:

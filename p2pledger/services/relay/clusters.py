@@ -11,7 +11,7 @@ from typing import Final, Unpack
 
 import trio
 
-from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.access.key_folders import load_keys
 from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.local import Cluster

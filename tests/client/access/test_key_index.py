@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.client.access import key_index, keyfiles
+from p2pledger.client.access import key_index
+from p2pledger.client.access.key_folders import load_keys
 from p2pledger.client.access.key_index import INDEX_FILE, IndexedKeys
-from p2pledger.client.access.keyfiles import KeyFile, development_keypair, load_keys
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.key_rings import by_public_key, public_keys_by_name
 from p2pledger.primitives.names import match_known_name
@@ -31,7 +32,7 @@ def listed(keys):
 
 @pytest.fixture
 def directory(tmp_path, monkeypatch):
-    monkeypatch.setattr(keyfiles, "MAX_UNINDEXED", 3)
+    monkeypatch.setattr("p2pledger.client.access.key_folders.MAX_UNINDEXED", 3)
     monkeypatch.setattr(key_index, "_TIME_RESOLUTION_NS", -(10**9))  # The index is trusted at once.
     (tmp_path / "keys").mkdir()
     for number, name in enumerate(["Ann", "Bo", "Cy", "Zoé"]):
@@ -51,7 +52,7 @@ def reads(directory, monkeypatch):
 
 def test_the_index_lists_what_reading_every_file_does(directory, monkeypatch):
     indexed = load_keys(directory)
-    monkeypatch.setattr(keyfiles, "MAX_UNINDEXED", 100)
+    monkeypatch.setattr("p2pledger.client.access.key_folders.MAX_UNINDEXED", 100)
     plain = load_keys(directory)
     assert not isinstance(plain, IndexedKeys)
     assert listed(indexed) == listed(plain) == dict(public_keys_by_name(indexed))

@@ -8,7 +8,8 @@ import pytest
 
 from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.access.keyfiles import KeyFile, load_keys
+from p2pledger.client.access.key_folders import load_keys
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import ORIGINAL_MARKER_FILE, mark_original, require_original
 from p2pledger.engine.signers.external import ExternalSigner

@@ -2,7 +2,6 @@
 
 import pytest
 
-from p2pledger.client.access import keyfiles
 from p2pledger.client.access.keyfiles import KeyFile
 from tests.oversight.reports.conftest import Market
 from tests.round_trips import counted_queries
@@ -19,7 +18,7 @@ NO_STANDING_DATA = {"parties": [], "instruments": [], "holdings": []}
 
 @pytest.fixture(autouse=True)
 def indexes_few_keys(monkeypatch):
-    monkeypatch.setattr(keyfiles, "MAX_UNINDEXED", 3)
+    monkeypatch.setattr("p2pledger.client.access.key_folders.MAX_UNINDEXED", 3)
 
 
 def test_the_files_decide_the_round_trips_and_the_keys_that_are_read(desk: Desk, monkeypatch) -> None:
