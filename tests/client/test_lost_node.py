@@ -165,7 +165,7 @@ async def test_a_resubmission_leaves_a_node_that_is_too_far_behind_to_take_it():
         ledger = await cluster.ledger("broker-5")
         client, codes, submit = ledger.client, [], ledger.client.submit
 
-        async def no_deadline(*_, **__):  # Only a height can be too far ahead of a node that lags.
+        def no_deadline(_):  # Only a height can be too far ahead of a node that lags.
             return 0
 
         client.signing_clock.deadline = no_deadline

@@ -9,6 +9,7 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from hashlib import sha256
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from p2pledger.client.api.client import Client
@@ -71,6 +72,7 @@ if TYPE_CHECKING:
 _TRADE_OPERATION: Final = "trade"
 """The name of a pseudo-operation that stands for two transfers in one transaction."""
 _TRADE_FIELDS: Final = ("seller", "buyer", "security", "quantity", "price")
+_trade_values: Final = itemgetter(*_TRADE_FIELDS)
 
 FieldInput = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
 """A field's value as a user writes it. None omits the field."""
@@ -283,11 +285,9 @@ class LedgerBase:
         if earlier and earlier.request == request:
             return TransactionIntent((), bytes(32), (), once, b"", request, earlier=earlier)
         try:
-            prepare = partial(self._preparer.prepare, is_signed=earlier is not None)
-            if item:
-                prepared = await prepare(*item)
-            else:
-                prepared = await read_with_retry([self.client], partial(prepare, Mentions(plain)), timeout_s)
+            mentions, group = item or (Mentions(plain), None)
+            prepare = partial(self._preparer.prepare, mentions, group, is_signed=earlier is not None)
+            prepared = await (prepare() if item else read_with_retry([self.client], prepare, timeout_s))
         except InvalidInput:
             by = plain[0][1].get("source" if plain[0][0] == "transfer" else "by", "")
             if once and (first := await self._find_first(once, request_digest(operations), by, timeout_s)):
@@ -557,7 +557,7 @@ def _trade_legs(fields: Mapping[str, FieldInput]) -> list[tuple[str, Mapping[str
         raise InvalidInput(
             what, where=_TRADE_OPERATION, hint=hint, code="unknown_field" if name in fields else "missing_field"
         )
-    seller, buyer, security, quantity, price = (fields[name] for name in _TRADE_FIELDS)
+    seller, buyer, security, quantity, price = _trade_values(fields)
     amount, _, money = str(price).strip().rpartition(" ")
     if not amount or "@" not in money:
         hint = "Write the amount and the money, such as '5012.50 CNY@ICBC'"

@@ -25,7 +25,7 @@ MARKER: Final = b"\xd5\x1e"
 SHARED_BYTES: Final = 10
 """The length of the marker and the digest, which all repeats share."""
 TAIL_BYTES: Final = Salt.width - SHARED_BYTES
-_DERIVING: Final = frozenset({"Instruct", "EnterTradingOrder", "AgreeContract", "Order"})
+WITH_DERIVED_SALTS: Final = frozenset({"Instruct", "EnterTradingOrder", "AgreeContract", "Order"})
 
 
 def public_salt(head: bytes, reference: str) -> bytes:
@@ -44,7 +44,7 @@ def is_marked(salt: bytes) -> bool:
 
 def has_public_salt(operation: Any) -> bool:
     """Return whether anybody can compute an operation's identifier from its terms."""
-    may_be_derived = type(operation).__name__ in _DERIVING and is_marked(operation.salt)
+    may_be_derived = type(operation).__name__ in WITH_DERIVED_SALTS and is_marked(operation.salt)
     return may_be_derived and operation.salt == public_salt_of(operation)
 
 

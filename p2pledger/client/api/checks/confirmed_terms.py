@@ -42,7 +42,7 @@ PRICING: Final = frozenset(
     {"CorrectValue", "OpenCampaign", "OpenOffering", "PublishValue", "SendQuote", "SetFaceValue"}
 )
 """The operations are recognised by name, so that a transfer loads neither their schemas nor their checks."""
-_CHECKED: Final = ANNOUNCING | DATED | _WITH_CONVENTIONS | BIDDING | PRICING
+WITH_CHECKED_TERMS: Final = ANNOUNCING | DATED | _WITH_CONVENTIONS | BIDDING | PRICING
 
 
 async def with_confirmed_terms(
@@ -53,7 +53,7 @@ async def with_confirmed_terms(
     Raises InvalidInput ``identifier_used``, ``missing_field``, ``old_rules`` or ``risk_not_accepted``.
     """
     kinds = {type(each).__name__ for each in operations}
-    if _CHECKED.isdisjoint(kinds):
+    if WITH_CHECKED_TERMS.isdisjoint(kinds):
         return list(operations)
     if not PRICING.isdisjoint(kinds):
         from p2pledger.client.api.checks.unit_prices import confirm_unit_prices

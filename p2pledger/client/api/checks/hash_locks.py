@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 OPEN_ESCROW: Final = "OpenEscrow"
 FULFIL_ESCROW: Final = "FulfilEscrow"
 """The operations are recognised by name, to avoid importing their module."""
+CLAIMING: Final = frozenset({FULFIL_ESCROW, "PostDraft"})
+"""The operations that can publish a secret."""
 _CLAIM_MARGIN_MS: Final = 60_000
 """A claim must have this long to become final. A longer margin would stop claims of secrets that are public."""
 _IF_PUBLIC: Final = "That does no harm if the secret is public already"
@@ -63,7 +65,7 @@ async def confirm_claims(client: Client, operations: Sequence[Operation], signed
     shows a missing signature or fee. Only a process beside its own node may give it.
     """
     names = [type(each).__name__ for each in operations]
-    if not {FULFIL_ESCROW, "PostDraft"}.intersection(names) or "ExecuteDraft" in names:  # Its posting has published it.
+    if CLAIMING.isdisjoint(names) or "ExecuteDraft" in names:  # Its posting has published it.
         return
     from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 

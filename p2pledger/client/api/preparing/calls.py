@@ -20,14 +20,15 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Any, Final
 
-from p2pledger.client.api.checks.confirmed_terms import with_confirmed_terms
-from p2pledger.client.api.checks.hash_locks import confirm_claims, require_deliverable
-from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
+from p2pledger.client.api.checks.confirmed_terms import WITH_CHECKED_TERMS, with_confirmed_terms
+from p2pledger.client.api.checks.hash_locks import CLAIMING, OPEN_ESCROW, confirm_claims, require_deliverable
+from p2pledger.client.api.checks.upgrade_risks import UPGRADE_OPERATIONS, confirm_upgrades
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.preparing.amendments import build_amendment
 from p2pledger.client.api.preparing.expected_terms import with_expected_terms
 from p2pledger.client.api.preparing.mentions import Mentions, PlainCall
 from p2pledger.client.api.preparing.own_sides import (
+    AFFIRM,
     WITH_MARKET_DEFAULTS,
     SideDefaults,
     names_booking,
@@ -50,6 +51,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.parser import parse_operation, try_parse_operation
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.schema.salts import WITH_DERIVED_SALTS
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.typed_text import ignore_note
 
@@ -57,6 +59,10 @@ MAX_CALLS: Final = 256
 """The most calls in a group."""
 _MAX_FEE_AGE_S: Final = 1.0
 """How long a call may use the fee that was read ahead. A passphrase prompt can delay the call for longer."""
+_COMPLETED: Final = WITH_CHECKED_TERMS | WITH_DERIVED_SALTS
+"""The operations, besides those with expected terms, that ``build`` checks or completes after parsing."""
+_GUARDED: Final = UPGRADE_OPERATIONS | CLAIMING | {AFFIRM, OPEN_ESCROW}
+"""The operations that ``prepare`` checks before they are signed. A new check must add its operations here."""
 
 
 @dataclass(slots=True)
@@ -103,12 +109,15 @@ class Preparer:
         made = await self.build(call, names, is_draft=False)
         if is_signed:  # What it refers to may be gone since: nobody can say who signs it now.
             return PreparedCall(made)
-        await confirm_upgrades(client, made)
-        await require_no_rival_side(client, made)
+        is_guarded = not _GUARDED.isdisjoint([type(each).__name__ for each in made])
+        if is_guarded:
+            await confirm_upgrades(client, made)
+            await require_no_rival_side(client, made)
         signers = named_signers(made, resolver.understood_rules) or await self._fetch_signers(made)
         keypairs = await resolver.keys(signers, names, group.keys)
-        await require_deliverable(client, made, keypairs)
-        await confirm_claims(client, made)
+        if is_guarded:
+            await require_deliverable(client, made, keypairs)
+            await confirm_claims(client, made)
         return PreparedCall(made, signers, keypairs, group.fee_age_s)
 
     async def _fetch_signers(self, operations: Sequence[Operation]) -> Sequence[bytes]:
@@ -124,6 +133,8 @@ class Preparer:
         made: list[Operation] = []
         for name, fields in call:
             made.append(await self.build_operation(name, fields, names, made))
+        if not any(each.expects or type(each).__name__ in _COMPLETED for each in made):
+            return made
         made = await with_confirmed_terms(self._client, made, [fields for _, fields in call])
         made = await with_private_salts(self._client, made)
         return await with_expected_terms(self._client, made, is_draft=is_draft)
@@ -132,7 +143,8 @@ class Preparer:
         self, name: str, fields: Mapping[str, Any], names: Names, earlier: Sequence[Operation] = ()
     ) -> Operation:
         """Build one operation, which follows the ``earlier`` ones in its transaction."""
-        client, plan, salt = self._client, lookup_plan(name), os.urandom(16)
+        client, plan = self._client, lookup_plan(name)
+        salt = os.urandom(16) if plan.has_salt or plan.kind.amends else b""
         if plan.kind.amends:
             fields, names = await expand_references(client, names, name, fields)
             amendment = await build_amendment(client, plan.kind, fields, names, salt, earlier=earlier)

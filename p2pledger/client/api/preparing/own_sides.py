@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import TaskLine
     from p2pledger.primitives.schema.schemas import Operation
 
+AFFIRM: Final = "Affirm"
 _PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "1"}
 WITH_MARKET_DEFAULTS: Final = ("instruct", "commit_units", "reserve_units")
 """The operations that ``SideDefaults`` completes."""
@@ -222,7 +223,7 @@ async def require_no_rival_side(
 
     The ledger itself guards a side with an own reference. Then ``warn`` or the log only gets the rival's name.
     """
-    if not any(type(each).__name__ == "Affirm" for each in operations):  # Plain transfers load no market schemas.
+    if not any(type(each).__name__ == AFFIRM for each in operations):  # Plain transfers load no market schemas.
         return
     from p2pledger.primitives.market.instructions import Affirm, Instruct
 

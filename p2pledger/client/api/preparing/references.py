@@ -209,13 +209,15 @@ class LookupPlan(NamedTuple):
     complete_trading: Callable[[Queries, Names, str, Mapping[str, Any]], Awaitable[dict[str, Any]]] | None
     is_self_contained: bool
     """Whether fields that parse as they are given, and have no prefix of an account, need no step."""
+    has_salt: bool
+    """Whether the operation, or a record in it, has a salt."""
 
 
 @lru_cache(1_024)
 def lookup_plan(operation: str) -> LookupPlan:
     from p2pledger.primitives.notation.values import is_core_operation, operation_kind
-    from p2pledger.primitives.schema.fields import PublicKey
-    from p2pledger.primitives.schema.schemas import ListOf, operation_name
+    from p2pledger.primitives.schema.fields import PublicKey, Salt
+    from p2pledger.primitives.schema.schemas import ListOf, operation_name, walk_fields
 
     kind, complete_trading = operation_kind(operation), None
     name, fields = operation_name(kind), {field.name: field for field in kind.form}
@@ -237,6 +239,7 @@ def lookup_plan(operation: str) -> LookupPlan:
         encumbrances,
         complete_trading,
         not (is_checked or is_completed or encumbrances or "program" in fields),
+        any(isinstance(field, Salt) for field, _ in walk_fields(kind.form)),
     )
 
 

@@ -64,20 +64,18 @@ class SigningClock:
     async def signing_times(self) -> tuple[int, int]:
         """Return the earlier and the later reading."""
         own_ms = self._own_ms()
-        await self._refresh(own_ms)
+        if self.is_outdated():
+            await self.read()
         node_ms = self._node_ms() or own_ms
         return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
 
-    async def deadline(self, validity_s: float, *, is_cached: bool = True) -> int:
+    def deadline(self, validity_s: float) -> int:
         """Return the deadline of a transaction that lasts this long, or 0 if the network takes none.
 
         It counts from the node's clock, since blocks are dated by the validators. Other validators confirm the reading
         of an untrusted node. A fast clock is corrected: its transactions would be refused now, and valid later.
+        The caller must first ``read`` the clock if it ``is_outdated``.
         """
-        if is_cached:
-            await self._refresh(self._own_ms())
-        else:
-            await self._read()
         if self._node is None or not Gate.DEADLINES.applies(self._node.rules_version):
             return 0
         deadline_ms = deadline_after(self._node_ms() - self._excess_ms, validity_s)
@@ -87,14 +85,22 @@ class SigningClock:
         """Return whether the node's next block is known to have a gate. An upgrade shows within a minute."""
         if gate.applies(self._client.genesis.rules):
             return True
-        await self._refresh(self._own_ms())
+        if self.is_outdated():
+            await self.read()
         return self._node is not None and gate.applies(self._node.rules_version)
 
-    async def _refresh(self, own_ms: int) -> None:
-        if self._is_outdated(own_ms):
-            await self._read()
+    def is_outdated(self) -> bool:
+        """Return whether the node's clock must be read before it dates a transaction."""
+        if self._read_ms is None:
+            return True
+        own_ms = self._own_ms()
+        age_ms = abs(own_ms - self._read_ms)
+        if age_ms < _MAX_DOUBTFUL_AGE_MS:
+            return False
+        do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS
+        return do_clocks_differ or age_ms >= _MAX_AGE_MS
 
-    async def _read(self) -> None:
+    async def read(self) -> None:
         """Read the node's clock, unless a concurrent call's reading arrives first.
 
         Waiting calls resume together, and so can share their signatures. A lock would release them one by one.
@@ -114,11 +120,6 @@ class SigningClock:
         finally:
             self._reading.set()
             self._reading = None
-
-    def _is_outdated(self, own_ms: int) -> bool:
-        do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS
-        max_age_ms = _MAX_DOUBTFUL_AGE_MS if do_clocks_differ else _MAX_AGE_MS
-        return self._read_ms is None or abs(own_ms - self._read_ms) >= max_age_ms
 
     def _own_ms(self) -> int:
         return time.time_ns() // 1_000_000 + self.ahead_ms()

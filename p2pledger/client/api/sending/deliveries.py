@@ -19,7 +19,7 @@ When the node is busy, or blocks are full, they wait in line behind a window (``
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -285,7 +285,9 @@ class ReliableSubmitter(Submissions):
             elif valid_for_s is not None:
                 valid_until = await self.next_valid_until(valid_for_s, is_cached=False)
             else:
-                valid_until = await self._default_valid_until(any(map(is_disclosure, operations)), is_cached=False)
+                if self._uses_deadlines:
+                    await self.signing_clock.read()
+                valid_until = self._default_valid_until(any(map(is_disclosure, operations)))
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
 
@@ -295,22 +297,41 @@ class ReliableSubmitter(Submissions):
         """Return the ``valid_until`` for a transaction that is signed now: a deadline if possible, else a height.
 
         ``else_height`` replaces the usual height.
+        """
+        if self._uses_deadlines and (not is_cached or self.signing_clock.is_outdated()):
+            await self.signing_clock.read()
+        return self._valid_until(valid_for_s, else_height)
+
+    @property
+    def _uses_deadlines(self) -> bool:
+        """Whether transactions expire at a time, where the rules allow it.
 
         The chain engines make blocks at a fixed rate, so their heights measure time already. A genesis with a narrow
         replay window asks nodes to remember few transactions, and so gets heights too.
         """
+        return self._genesis.engine == "simplex" and self._genesis.parameters.replay_window >= _MIN_WINDOW_FOR_DEADLINES
+
+    def _valid_until(self, valid_for_s: float, else_height: int = 0) -> int:
+        """Like ``next_valid_until``, by the last reading of the clock."""
+        if self._uses_deadlines and (deadline_ms := self.signing_clock.deadline(valid_for_s)):
+            return deadline_ms
         window = self._genesis.parameters.replay_window
-        if self._genesis.engine == "simplex" and window >= _MIN_WINDOW_FOR_DEADLINES:
-            if deadline_ms := await self.signing_clock.deadline(valid_for_s, is_cached=is_cached):
-                return deadline_ms
         return else_height or self.seen_height + (window if valid_for_s > CALL_VALIDITY_S else self._validity_blocks)
 
-    async def _default_valid_until(self, has_disclosure: bool, *, is_cached: bool = True) -> int:
+    def _default_valid_until(self, has_disclosure: bool) -> int:
         """Return the ``valid_until`` of a call. A disclosure must outlast a halt, as any height does."""
-        if not has_disclosure:
-            return await self.next_valid_until(is_cached=is_cached)
-        height = self.seen_height + self._validity_blocks
-        return await self.next_valid_until(DRAFT_VALIDITY_S, is_cached=is_cached, else_height=height)
+        if has_disclosure:
+            return self._valid_until(DRAFT_VALIDITY_S, self.seen_height + self._validity_blocks)
+        return self._valid_until(CALL_VALIDITY_S)
+
+    async def _read_while_preparing[T](self, read: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of ``read``, which may be stale. After a lost session it reconnects and reads again."""
+        while True:
+            try:
+                with allow_stale_while_preparing():
+                    return await read()
+            except ConnectionLost:
+                await self.reconnect()
 
     async def _require_sendable(self, operations: Callable[[], Iterable[Operation]], timeout_s: float = inf) -> None:
         """Refuse business under retired rules before an outbox keeps it, which would send it after the upgrade."""
@@ -450,24 +471,19 @@ class ReliableSubmitter(Submissions):
             if not intent.keypairs:
                 hint = "Pass the keys of the required signers"
                 raise InvalidInput("the transaction has no signer", hint=hint, code="no_key")
-            await self._require_sendable(partial(iter, intent.operations))
+            if self._may_have_retired_rules:
+                await self._require_sendable(partial(iter, intent.operations))
             if fee is None and trio.current_time() - self._last_fee[1] < intent.fee_age_s:
                 fee = self._last_fee[0]
-            while fee is None:
-                try:
-                    with allow_stale_while_preparing():
-                        fee = await self.least_fee()  # The answer also updates the height.
-                except ConnectionLost:
-                    await self.reconnect()
+            if fee is None:
+                fee = await self._read_while_preparing(self.least_fee)  # The answer also updates the height.
             if once and times_ms is None:
                 times_ms = await read_with_retry([self], self.signing_clock.signing_times, inf)
             has_disclosure = any(map(is_disclosure, intent.operations))
-            while has_disclosure not in valid_until:
-                try:
-                    with allow_stale_while_preparing():
-                        valid_until[has_disclosure] = await self._default_valid_until(has_disclosure)
-                except ConnectionLost:
-                    await self.reconnect()
+            if has_disclosure not in valid_until:
+                if self._uses_deadlines and self.signing_clock.is_outdated():
+                    await self._read_while_preparing(self.signing_clock.read)
+                valid_until[has_disclosure] = self._default_valid_until(has_disclosure)
             operations = tuple(intent.operations)
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             salt = salts[16 * number : 16 * number + 16]
