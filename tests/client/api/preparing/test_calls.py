@@ -74,7 +74,9 @@ async def test_every_operation_is_prepared_alike_alone_and_in_a_group(monkeypatc
         async def read_nothing(_, reads, **__):
             return preparing.Group(reads)
 
-        # The lone calls take no shortcut: every reference is expanded, and the node names all signers.
+        # The lone calls take no shortcut: references are expanded, all checks run, and the node names all signers.
+        for name in ("_COMPLETED", "_GUARDED"):
+            monkeypatch.setattr(preparing, name, {kind.__name__ for kind in OPERATIONS.values()})
         monkeypatch.setattr(ledger._preparer, "read_ahead", read_nothing)
         monkeypatch.setattr(preparing, "try_parse_operation", lambda *_: None)
         monkeypatch.setattr(preparing, "named_signers", lambda *_: [])
