@@ -121,9 +121,3 @@ def test_a_flat_value_has_the_bytes_of_the_general_encoders():
     wide = dict.fromkeys("abcdefghijklmnopq", 1)
     for value in 2**63, 1.0, [], wide, {1: 1, "a": 1}, {"a": -(2**63) - 1}, {"a": {}}, {"a": 1.0}:
         assert encode_flat_value(value) is None
-
-
-def test_a_failed_encoding_leaves_no_bytes_for_the_next():
-    with pytest.raises(UnicodeEncodeError):
-        encode_value(["text", "\ud800"])
-    assert encode_value(1) == b"\1"

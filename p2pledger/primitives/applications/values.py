@@ -15,7 +15,6 @@ A version that is not metered has only the *basic* values of rules version 9, wi
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
@@ -53,14 +52,9 @@ _YEAR_ONE: Final = datetime(1, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
 
 
-class _ThreadPacker(threading.local):
-    """Each thread keeps a packer, since creating one takes longer than packing a row."""
-
-    def __init__(self) -> None:
-        self.pack: Callable[[object], bytes] = msgpack.Packer(buf_size=256).pack
-
-
-_PACKER: Final = _ThreadPacker()
+def _pack(value: object) -> bytes:
+    packed: bytes = msgpack.Packer(buf_size=256).pack(value)
+    return packed
 
 
 def encode_value(value: object, meter: Meter | None = None) -> bytes:
@@ -68,12 +62,12 @@ def encode_value(value: object, meter: Meter | None = None) -> bytes:
 
     ``meter`` pays for the conversions.
     """
-    return _PACKER.pack(_to_packable(value, MAX_DEPTH, _convert, meter))
+    return _pack(_to_packable(value, MAX_DEPTH, _convert, meter))
 
 
 def encode_basic_value(value: object) -> bytes:
     """Like ``encode_value``, for a version that is not metered."""
-    return _PACKER.pack(_to_packable(value, MAX_DEPTH, _refuse, None))
+    return _pack(_to_packable(value, MAX_DEPTH, _refuse, None))
 
 
 def encode_flat_value(value: Any) -> bytes | None:
@@ -84,7 +78,7 @@ def encode_flat_value(value: Any) -> bytes | None:
     kind = type(value)
     if kind is not dict:
         is_native = kind in _NATIVE_TYPES or (kind is int and MIN_INTEGER <= value <= MAX_INTEGER)
-        return _PACKER.pack(value) if is_native else None
+        return _pack(value) if is_native else None
     if len(value) > MAX_FLAT_ITEMS:
         return None
     for name in value:
@@ -98,7 +92,7 @@ def encode_flat_value(value: Any) -> bytes | None:
         elif not (MIN_INTEGER <= each <= MAX_INTEGER if kind is int else kind in _NATIVE_TYPES):
             return None
         items[name] = each
-    return _PACKER.pack(items)
+    return _pack(items)
 
 
 def _to_packable(value: Any, depth: int, convert: Callable[[Any, int, Any], object], meter: Meter | None) -> object:
