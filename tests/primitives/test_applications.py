@@ -13,14 +13,7 @@ from p2pledger import InvalidInput
 from p2pledger.primitives.applications.annotations import parse_type
 from p2pledger.primitives.applications.code import load_code
 from p2pledger.primitives.applications.keys import decode_key, encode_key
-from p2pledger.primitives.applications.values import (
-    Account,
-    decode_stored,
-    decode_value,
-    encode_basic_value,
-    encode_flat_value,
-    encode_value,
-)
+from p2pledger.primitives.applications.values import Account, decode_stored, decode_value, encode_value
 
 KEYS = st.tuples(st.text("\0\1\2aé", max_size=4), st.integers(-(2**63), 2**63 - 1), st.binary(max_size=4))
 
@@ -111,13 +104,3 @@ def test_a_front_end_shares_a_model_with_an_account():
     assert Grant.model_json_schema(mode="serialization")["properties"]["owner"]["type"] == "string"
     with pytest.raises(pydantic.ValidationError):
         Grant(owner="alice")
-
-
-def test_a_flat_value_has_the_bytes_of_the_general_encoders():
-    scalars = [None, True, 0, -(2**63), 2**63 - 1, "", "é" * 300, b"\0"]
-    row = {f"field{-number}": each for number, each in enumerate([Account(bytes(32)), *reversed(scalars)])}
-    for value in *scalars, {}, dict(reversed(row.items())):
-        assert encode_flat_value(value) == encode_value(value) == encode_basic_value(value)
-    wide = dict.fromkeys("abcdefghijklmnopq", 1)
-    for value in 2**63, 1.0, [], wide, {1: 1, "a": 1}, {"a": -(2**63) - 1}, {"a": {}}, {"a": 1.0}:
-        assert encode_flat_value(value) is None

@@ -39,7 +39,6 @@ from p2pledger.primitives.applications.scalars import (
 from p2pledger.primitives.applications.scalars import Account as Account
 
 MAX_DEPTH: Final = 16
-MAX_FLAT_ITEMS: Final = 16
 CONVERSION_STEPS: Final = 10
 """The steps for converting a record, or a scalar that MessagePack lacks."""
 _MAX_UNCHECKED_BYTES: Final = 128
@@ -47,14 +46,8 @@ _MAX_UNCHECKED_BYTES: Final = 128
 _MAX_SMALL_ROW_BYTES: Final = 128
 """The price of so small a row covers its lists and dicts, of which an empty one takes one byte."""
 _ACCOUNT, _LARGE_INTEGER, _DECIMAL, _DATE, _DATETIME = range(1, 6)
-_NATIVE_TYPES: Final = frozenset({bool, bytes, str, type(None)})
 _YEAR_ONE: Final = datetime(1, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
-
-
-def _pack(value: object) -> bytes:
-    packed: bytes = msgpack.Packer(buf_size=256).pack(value)
-    return packed
 
 
 def encode_value(value: object, meter: Meter | None = None) -> bytes:
@@ -62,37 +55,14 @@ def encode_value(value: object, meter: Meter | None = None) -> bytes:
 
     ``meter`` pays for the conversions.
     """
-    return _pack(_to_packable(value, MAX_DEPTH, _convert, meter))
+    packed: bytes = msgpack.Packer(buf_size=256).pack(_to_packable(value, MAX_DEPTH, _convert, meter))
+    return packed
 
 
 def encode_basic_value(value: object) -> bytes:
     """Like ``encode_value``, for a version that is not metered."""
-    return _pack(_to_packable(value, MAX_DEPTH, _refuse, None))
-
-
-def encode_flat_value(value: Any) -> bytes | None:
-    """Encode a basic scalar, or a small dict of them, in one pass. Return None for any other value.
-
-    The bytes are those of ``encode_value`` and ``encode_basic_value``. Most rows, events and results are flat.
-    """
-    kind = type(value)
-    if kind is not dict:
-        is_native = kind in _NATIVE_TYPES or (kind is int and MIN_INTEGER <= value <= MAX_INTEGER)
-        return _pack(value) if is_native else None
-    if len(value) > MAX_FLAT_ITEMS:
-        return None
-    for name in value:
-        if type(name) is not str:
-            return None
-    items = {}
-    for name in sorted(value):
-        kind = type(each := value[name])
-        if kind is Account:
-            each = tuple.__new__(msgpack.ExtType, (_ACCOUNT, bytes(each)))
-        elif not (MIN_INTEGER <= each <= MAX_INTEGER if kind is int else kind in _NATIVE_TYPES):
-            return None
-        items[name] = each
-    return _pack(items)
+    packed: bytes = msgpack.Packer(buf_size=256).pack(_to_packable(value, MAX_DEPTH, _refuse, None))
+    return packed
 
 
 def _to_packable(value: Any, depth: int, convert: Callable[[Any, int, Any], object], meter: Meter | None) -> object:

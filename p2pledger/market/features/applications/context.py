@@ -45,13 +45,7 @@ from p2pledger.primitives.applications.metering.sizes import reading_steps
 from p2pledger.primitives.applications.parameters import check_arguments
 from p2pledger.primitives.applications.scalars import MAX_INTEGER, Account, base_scalar
 from p2pledger.primitives.applications.value_types import TypeMismatch
-from p2pledger.primitives.applications.values import (
-    MAX_FLAT_ITEMS,
-    decode_stored,
-    encode_basic_value,
-    encode_flat_value,
-    encode_value,
-)
+from p2pledger.primitives.applications.values import decode_stored, encode_basic_value, encode_value
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.decimals import EXACT
@@ -68,6 +62,7 @@ ROW_STEPS: Final = 100
 """The steps of a row, an event or a wake-up, and of each KiB in it."""
 PAYMENT_STEPS: Final = 20 * ROW_STEPS
 _ROLES_STEPS: Final = 3 * ROW_STEPS
+_MAX_FLAT_ITEMS: Final = 16
 _PLAIN_TYPES: Final = frozenset({Account, bool, bytes, int, str, type(None)})
 _MISSING: Final[Any] = object()
 type _Entries = Iterator[tuple[bytes, bytes]]
@@ -227,12 +222,10 @@ class _ForwardStore(Store):
 
 def encode_within(value: object, limit_bytes: int, what: str, meter: Meter | None) -> bytes:
     """Encode a value, or raise ValueError if it is too large. A version that is not metered gives no ``meter``."""
-    if (data := encode_flat_value(value)) is None:
-        # The price of a row covers a few plain items.
-        if meter is not None and type(value) not in _PLAIN_TYPES and not _is_flat_dict(value):
-            meter.spend(reading_steps(value, meter.left))
-        data = encode_basic_value(value) if meter is None else encode_value(value, meter)
-    if len(data) > limit_bytes:
+    # The price of a row covers a few plain items.
+    if meter is not None and type(value) not in _PLAIN_TYPES and not _is_flat_dict(value):
+        meter.spend(reading_steps(value, meter.left))
+    if len(data := encode_basic_value(value) if meter is None else encode_value(value, meter)) > limit_bytes:
         raise ValueError(f"{what} has {len(data):,} bytes, and the limit is {limit_bytes:,}")
     return data
 
@@ -249,7 +242,7 @@ def encode_result(value: object, limit_bytes: int, method: Method, meter: Meter 
 
 
 def _is_flat_dict(value: Any) -> bool:
-    return type(value) is dict and len(value) <= MAX_FLAT_ITEMS and _PLAIN_TYPES.issuperset(map(type, value.values()))
+    return type(value) is dict and len(value) <= _MAX_FLAT_ITEMS and _PLAIN_TYPES.issuperset(map(type, value.values()))
 
 
 class Context:
