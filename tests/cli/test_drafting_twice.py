@@ -198,6 +198,8 @@ def test_requests_of_several_steps_or_parties_are_compared_too(cluster):
     first, second = (ledger.draft("trade", **sale) for _ in range(2))
     assert ledger.request_approval([first]).id == ledger.request_approval([first]).id
     assert code_of(ledger.request_approval, [second]) == "already_booked"
+    if cluster.genesis.rules >= 10:  # The key of a deal with another firm belongs in its draft.
+        second = ledger.draft("trade", **sale, once="S-2")
     assert ledger.request_approval([second], once="S-2").status == "approved"
 
 
@@ -273,3 +275,18 @@ def test_a_step_among_several_does_not_repeat_the_other_firms_deal(tmp_path, sel
             settle_request(ledger, ledger.request_approval(steps[:1], once="T-1"), B)
         settle_request(ledger, request, A)
         assert ledger.holdings(B)[BOND] == before + 6
+
+
+def test_a_request_with_a_key_refuses_a_deals_draft_without_one(tmp_path):
+    trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        ledger, requests = cluster.ledger(), []
+        before = ledger.holdings(B)[BOND]
+        for firm, other in (A, B), (B, A):
+            with sync.connect(directory_of(cluster, tmp_path / firm, firm)) as own:
+                assert code_of(own.request_approval, [own.draft("trade", **trade)], once="T-1") == "usage"
+                requests.append((own.request_approval([own.draft("trade", **trade, once="T-1")], once="T-1"), other))
+                own.request_approval([own.draft("transfer", source=firm, target=other, asset=CASH, amount=1)], once="P")
+        for request, other in requests:
+            settle_request(ledger, request, other)
+        assert ledger.holdings(B)[BOND] == before + 5

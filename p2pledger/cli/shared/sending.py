@@ -283,6 +283,7 @@ async def _finish_interrupted(
     from p2pledger.client.api.sending.disclosures import is_disclosure, restrictive_orders
     from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.chain.validity import has_expired, validity_text
+    from p2pledger.primitives.market.drafts import without_stamp
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.schema.salts import digest_of
     from p2pledger.primitives.text.dates import time_text
@@ -294,7 +295,8 @@ async def _finish_interrupted(
     if body.network_id != client.genesis.network_id:
         return None
     echo(f"an equal command has left its transaction {body.id.hex()} undecided: finding out what became of it")
-    if new and new.fee_payer == body.fee_payer and digest_of(new.operations) == digest_of(body.operations):
+    business = digest_of(without_stamp(body.operations))
+    if new and new.fee_payer == body.fee_payer and digest_of(without_stamp(new.operations)) == business:
         data = body.sign(keypairs)  # The keys may have changed. The ID does not cover the signatures.
     try:
         with _naming_in_errors(body):

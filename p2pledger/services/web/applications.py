@@ -188,11 +188,11 @@ def application_wake_ups(context: ReadContext, after: Annotated[Digest, OPTIONAL
     return DecodedWakeUps(tuple(lines), page.next)
 
 
-async def application_call(errand: Errand) -> drafts.DraftAnswer:
+async def application_call(errand: Errand, as_draft: bool = False) -> drafts.DraftAnswer:
     """Add the draft of a call, from JSON with method, by, arguments, pay and once. It needs the caller's token.
 
     For several calls in one transaction, list them as calls. The amounts of pay are decimal texts. Then sign and
-    submit it like any draft.
+    submit it like any draft, within three minutes. It lasts 24 hours with ``as_draft``, or if it needs several keys.
     """
     body = _parse_object(errand.body, _CALL_HINT)
     if not isinstance(once := body.pop("once", NO_KEY), str):
@@ -203,7 +203,7 @@ async def application_call(errand: Errand) -> drafts.DraftAnswer:
     calls = await errand.read_state(lambda context: _parse_calls(context, body))
     operations = [{"operation": "call_application", "fields": fields} for fields in calls]
     errand.body = json.dumps({"operations": operations}).encode()
-    return await drafts.add_draft(errand, once)
+    return await drafts.add_draft(errand, once, is_call=not as_draft)
 
 
 async def application_simulation(errand: Errand) -> SimulatedResult:

@@ -18,7 +18,12 @@ from typing import Annotated, Any, Final
 
 from p2pledger.client.api.checks.booking_warnings import encode_deals, require_new_in_file
 from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
-from p2pledger.client.api.drafting.draft_stamps import require_single_route, require_usable, stamp_with_key
+from p2pledger.client.api.drafting.draft_stamps import (
+    are_calls_of_one,
+    require_single_route,
+    require_usable,
+    stamp_with_key,
+)
 from p2pledger.client.api.drafting.drafts import Draft, posted_drafts_signed_by, require_posted_contents
 from p2pledger.client.api.preparing.references import INSTRUCTION_KIND
 from p2pledger.client.api.preparing.signers import no_signers_error
@@ -32,7 +37,7 @@ from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.drafts import StampDraft
+from p2pledger.primitives.market.drafts import StampDraft, without_stamp
 from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.directory import Signers
@@ -166,18 +171,22 @@ async def propose(errand: Errand, accept_risk: RiskNames = "") -> DraftAnswer:
         return await add_draft(errand)
 
 
-async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
-    """Implement ``propose``. A draft of JSON operations gets ``once``, or else its body's, as its idempotency key."""
+async def add_draft(errand: Errand, once: str = "", *, is_call: bool = False) -> DraftAnswer:
+    """Implement ``propose``. A draft of JSON operations gets ``once``, or else its body's, as its idempotency key.
+
+    ``is_call`` is as for ``Drafter.transaction_of``.
+    """
     made = None
     if errand.body.removeprefix(b"\xef\xbb\xbf").lstrip()[:1] in (b"{", b"["):
         if errand.guest:  # The node would resolve its names with the operator's rights.
             raise InvalidInput("only members may add a draft as JSON", hint="Upload a draft file", code="not_entitled")
         operations, once = await _operations(errand), once or _key_in(errand.body)
-        made, height = await errand.desk.transaction_of(operations, partial(_may_read, errand))
+        made, height = await errand.desk.transaction_of(operations, partial(_may_read, errand), is_call=is_call)
         errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
-        if once and not isinstance(made.operations[-1], StampDraft):
+        business = without_stamp(made.operations)
+        if once and (business == made.operations or are_calls_of_one(business)):  # Else the stamp gets the key.
             times_ms = await (await errand.desk.client()).signing_clock.signing_times()
-            digest, max_bytes = digest_of(made.operations), errand.desk.genesis.parameters.max_transaction_bytes
+            digest, max_bytes = digest_of(business), errand.desk.genesis.parameters.max_transaction_bytes
             made = attach_key(made, once, b"", digest, signers=1, max_bytes=max_bytes, times_ms=times_ms)
     else:
         await require_usable(await errand.desk.client(), Draft.decode(errand.body), "file")
@@ -191,7 +200,7 @@ async def add_draft(errand: Errand, once: str = "") -> DraftAnswer:
             hint = f"Sign the file first, or send {_TOKEN}"
             raise InvalidInput("only its signers may add a draft", hint=hint, code="not_entitled")
         *others, stamp = found.transaction.operations
-        if once and isinstance(stamp, StampDraft):
+        if once and isinstance(stamp, StampDraft) and not found.transaction.once:
             keyed = *others, stamp_with_key(errand.desk.genesis, once, stamp.made_ms, signer, found.asked)
             found = Draft(replace(found.transaction, operations=keyed), found.asked, names=found.names)
         proposer = guest_party(context.scope) or holder_of(context.read.books, signer)

@@ -17,9 +17,11 @@ from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
+from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repeats import with_derived_salt
 from p2pledger.primitives.notation.values import Names, operation_kind
+from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.web.read_context import ANSWER_S
 
@@ -56,22 +58,33 @@ class Relay(Client):
 
 class Drafter(Ledger):
     async def transaction_of(
-        self, operations: Sequence[tuple[str, Mapping[str, Any]]], may_read: MayRead | None = None
+        self,
+        operations: Sequence[tuple[str, Mapping[str, Any]]],
+        may_read: MayRead | None = None,
+        *,
+        is_call: bool = False,
     ) -> Transaction:
         """Build an unsigned transaction from operations given by names, with a zero placeholder as its fee payer.
 
         Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties. ``may_read`` limits
-        the accounts whose earlier instructions are looked up.
+        the accounts whose earlier instructions are looked up. With ``is_call``, calls of the application that one key
+        can sign last as long as the library's, and have no stamp: it would double the fee, and keep a row for weeks.
         """
         plain = self._normalise_operations(operations)
 
         async def make(names: Names) -> Transaction:
             made = await self._build_for_reader(plain, names, may_read)
-            # Every call over HTTP is a draft. A stamp would double its fee, and keep a row for weeks.
-            stamped = made if are_calls_of_one(made) else await with_stamp(self.client, made)
-            return await self.client.draft(stamped, bytes(32), valid_for_s=DRAFT_VALIDITY_S)
+            if is_call and await self._needs_one_key(made):
+                return await self.client.draft(made, bytes(32))
+            return await self.client.draft(await with_stamp(self.client, made), bytes(32), valid_for_s=DRAFT_VALIDITY_S)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)
+
+    async def _needs_one_key(self, calls: Sequence[Operation]) -> bool:
+        if not are_calls_of_one(calls):
+            return False
+        policy = Policy.decode((await self.client.party(cast("CallApplication", calls[0]).by)).policy)
+        return all(policy.satisfied_by([key]) for key, _ in policy.keys)
 
     async def _build_for_reader(self, plain: PlainCall, names: Names, may_read: MayRead | None) -> list[Operation]:
         """Make each instruction of an unreadable account its first entry, as the reader's own client would.

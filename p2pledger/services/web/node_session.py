@@ -244,7 +244,7 @@ class Desk:
         return await (await self._drafter()).draft_of(operations)
 
     async def transaction_of(
-        self, operations: Sequence[tuple[str, Mapping[str, Any]]], may_read: MayRead
+        self, operations: Sequence[tuple[str, Mapping[str, Any]]], may_read: MayRead, *, is_call: bool
     ) -> tuple[Transaction, int]:
         """Return an unsigned transaction of these operations, and the height at which their names were resolved.
 
@@ -253,7 +253,7 @@ class Desk:
         A current node resolves each name anew, since a party may have been renamed.
         """
         drafter = await self._drafter()
-        return await drafter.transaction_of(operations, may_read), drafter.client.seen_height
+        return await drafter.transaction_of(operations, may_read, is_call=is_call), drafter.client.seen_height
 
     async def _drafter(self) -> Drafter:
         client = await self.client()

@@ -16,7 +16,8 @@ from p2pledger.client.api.sending.clocks import read_node_clock
 from p2pledger.client.api.sending.key_routes import find_requests
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.idempotency import key_digest
-from p2pledger.primitives.chain.transactions import Open, Transfer
+from p2pledger.primitives.chain.transactions import Open, Transaction, Transfer
+from p2pledger.primitives.chain.validity import is_deadline, is_long_lived
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.applications import CallApplication
@@ -57,12 +58,17 @@ def _needs_stamp(operations: Sequence[Operation]) -> bool:
 
 
 def are_calls_of_one(operations: Sequence[Operation]) -> bool:
-    """Return whether these are only calls of the application, by one account.
-
-    As a signed file they need no stamp: without one, nobody agrees to them on another route.
-    """
+    """Return whether these are only calls of the application, by one account."""
     callers = [each.by for each in operations if isinstance(each, CallApplication)]
     return len(callers) == len(operations) and len(set(callers)) == 1
+
+
+def _is_plain_call(body: Transaction) -> bool:
+    """Return whether a draft needs no stamp as a signed file, because it is as brief as a call of the library.
+
+    Without a stamp, nobody agrees to it on another route.
+    """
+    return are_calls_of_one(body.operations) and not (is_deadline(body.valid_until) and is_long_lived(body.valid_until))
 
 
 async def with_stamp(
@@ -116,13 +122,22 @@ async def with_request_key(
     A request holds its key only for its own account, so another signer could make the same deal under the same key.
     Several steps cannot each use up the whole key, so their stamps have no author, and use it up only for their own
     operations. A step that equals an earlier one gets a derived key. Raises InvalidInput if the request would outlast
-    its key.
+    its key, or if such a step is a draft without a key: another stamp would make it another draft.
     """
     now_ms, seen = (await read_node_clock(client)).time_ms, Counter[bytes]()
     stamped = list(steps)
     for at, (operations, accounts) in enumerate(zip(steps, signers, strict=True)):
-        if len(accounts) == 1 or not _needs_stamp(operations) or isinstance(operations[-1], StampDraft):
+        if len(accounts) == 1 or not _needs_stamp(operations):
             continue
+        if isinstance(operations[-1], StampDraft):
+            if operations[-1].has_chosen_key:
+                continue
+            raise InvalidInput(
+                f"step {at + 1} is a draft without an idempotency key, and needs another firm",
+                why="a request's key cannot enter its draft, so that firm's own draft of the deal would settle too",
+                hint="Give the key when you make the draft, or prepare the request without one",
+                code="usage",
+            )
         stamp = stamp_with_key(client.genesis, once, now_ms, author, accounts)
         if expires_ms >= stamp.key_ends_ms:
             why = "the other signers' keys expire then, so the deal could settle twice"
@@ -159,7 +174,7 @@ async def require_usable(client: Client, draft: Draft, route: Route) -> None:
     if not _needs_stamp(body.operations):
         return
     clock, stamp = await read_node_clock(client), body.operations[-1]
-    if not StampDraft.exists_in(clock.rules_version) or (route == "file" and are_calls_of_one(body.operations)):
+    if not StampDraft.exists_in(clock.rules_version) or (route == "file" and _is_plain_call(body)):
         await require_single_route(client, draft, route)
     elif not isinstance(stamp, StampDraft):
         why = "it could settle twice, or after a split in the new units"

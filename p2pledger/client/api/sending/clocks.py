@@ -59,14 +59,18 @@ class SigningClock:
 
     def now_ms(self) -> int:
         """Return the later of the two readings, without asking the node."""
-        return max(self._own_ms(), self._node_ms())
+        return max(self._own_ms(), self.node_ms())
+
+    def node_ms(self) -> int:
+        """Return the node's time by its last reading, or 0 without one."""
+        return self._node.time_ms + int(1_000 * (trio.current_time() - self._read_s)) if self._node else 0
 
     async def signing_times(self) -> tuple[int, int]:
         """Return the earlier and the later reading."""
         own_ms = self._own_ms()
         if self.is_outdated():
             await self.read()
-        node_ms = self._node_ms() or own_ms
+        node_ms = self.node_ms() or own_ms
         return max(1, min(own_ms, node_ms)), max(own_ms, node_ms)
 
     def deadline(self, validity_s: float) -> int:
@@ -78,7 +82,7 @@ class SigningClock:
         """
         if self._node is None or not Gate.DEADLINES.applies(self._node.rules_version):
             return 0
-        deadline_ms = deadline_after(self._node_ms() - self._excess_ms, validity_s)
+        deadline_ms = deadline_after(self.node_ms() - self._excess_ms, validity_s)
         return deadline_ms if is_deadline(deadline_ms) else 0
 
     async def is_in_force(self, gate: Gate) -> bool:
@@ -97,7 +101,7 @@ class SigningClock:
         age_ms = abs(own_ms - self._read_ms)
         if age_ms < _MAX_DOUBTFUL_AGE_MS:
             return False
-        do_clocks_differ = self._node is not None and abs(own_ms - self._node_ms()) >= _MAX_AGE_MS
+        do_clocks_differ = self._node is not None and abs(own_ms - self.node_ms()) >= _MAX_AGE_MS
         return do_clocks_differ or age_ms >= _MAX_AGE_MS
 
     async def read(self) -> None:
@@ -123,6 +127,3 @@ class SigningClock:
 
     def _own_ms(self) -> int:
         return time.time_ns() // 1_000_000 + self.ahead_ms()
-
-    def _node_ms(self) -> int:
-        return self._node.time_ms + int(1_000 * (trio.current_time() - self._read_s)) if self._node else 0

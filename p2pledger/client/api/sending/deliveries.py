@@ -35,7 +35,7 @@ from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, class
 from p2pledger.client.api.sending.bundling import Unsigned, is_worth_bundling, sign_transactions
 from p2pledger.client.api.sending.business_rules import operations_in
 from p2pledger.client.api.sending.clocks import SigningClock
-from p2pledger.client.api.sending.disclosures import is_disclosure
+from p2pledger.client.api.sending.disclosures import is_disclosure, with_stamp_for_units
 from p2pledger.client.api.sending.idempotency import (
     attach_key,
     find_first_of_refused,
@@ -62,6 +62,7 @@ from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.drafts import without_stamp
 from p2pledger.primitives.reasons import TRIAL_REASONS, WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
@@ -267,8 +268,9 @@ class ReliableSubmitter(Submissions):
 
         ``payer`` pays the fee, which is limited to the current one unless ``max_fee`` is given. ``salt`` has 16 bytes,
         and is random by default. The default validity is three minutes, or a day if the transaction reveals a secret
-        or a regulatory order. With ``valid_heights`` it expires after so many blocks instead. On a network without
-        deadlines it lasts 1,000 blocks, or ``replay_window`` if ``valid_for_s`` is above three minutes.
+        or a regulatory order. An order for a quantity then also gets a stamp, so that a split voids it. With
+        ``valid_heights`` it expires after so many blocks instead. On a network without deadlines it lasts 1,000 blocks,
+        or ``replay_window`` if ``valid_for_s`` is above three minutes.
         """
         require_valid_operations(operations)
         if valid_for_s is not None and not 0 < valid_for_s <= DRAFT_VALIDITY_S:
@@ -276,9 +278,9 @@ class ReliableSubmitter(Submissions):
         await self._require_business_rules(operations)
         with allow_stale_while_preparing():
             if max_fee is None:
-                height, max_fee = 0, await self.least_fee() * len(operations)
+                height, fee = 0, await self.least_fee()
             else:
-                height = await self._best_height()
+                height, fee = await self._best_height(), 0
             self.seen_height = max(height, self.seen_height)
             if valid_heights is not None:
                 valid_until = self.seen_height + min(valid_heights, self._genesis.parameters.replay_window)
@@ -287,8 +289,12 @@ class ReliableSubmitter(Submissions):
             else:
                 if self._uses_deadlines:
                     await self.signing_clock.read()
-                valid_until = self._default_valid_until(any(map(is_disclosure, operations)))
+                has_disclosure = any(map(is_disclosure, operations))
+                valid_until = self._default_valid_until(has_disclosure)
+                if has_disclosure and is_deadline(valid_until):
+                    operations = with_stamp_for_units(operations, self.signing_clock.node_ms())
         salt = salt or os.urandom(16)
+        max_fee = fee * len(operations) if max_fee is None else max_fee
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
 
     async def next_valid_until(
@@ -367,7 +373,8 @@ class ReliableSubmitter(Submissions):
         self.check_loop()
         signing = require_keypairs(keypairs)
         require_valid_operations(operations)
-        intent = TransactionIntent(operations, payer, signing, once, digest_of(operations) if once else b"")
+        digest = digest_of(without_stamp(operations)) if once else b""
+        intent = TransactionIntent(operations, payer, signing, once, digest)
         await self.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
         return intent.outcome
@@ -484,10 +491,11 @@ class ReliableSubmitter(Submissions):
                 if self._uses_deadlines and self.signing_clock.is_outdated():
                     await self._read_while_preparing(self.signing_clock.read)
                 valid_until[has_disclosure] = self._default_valid_until(has_disclosure)
-            operations = tuple(intent.operations)
+            operations, until = tuple(intent.operations), valid_until[has_disclosure]
+            if has_disclosure and is_deadline(until):
+                operations = with_stamp_for_units(operations, self.signing_clock.node_ms())
             max_fee, keypairs = fee * len(operations), self.key_replacements.with_successors(intent.keypairs)
             salt = salts[16 * number : 16 * number + 16]
-            until = valid_until[has_disclosure]
             body = Transaction(self._genesis.network_id, until, salt, intent.payer, operations, max_fee)
             if once and times_ms:
                 call = once, *(intent.ledger_digests or (intent.request, intent.digest))
@@ -500,7 +508,7 @@ class ReliableSubmitter(Submissions):
                     times_ms=self._keep_first_time(intent, *times_ms),
                 )
             unsigned.append((body, keypairs))
-            kept = found[at] = OutboxEntry.from_decoded(b"", b"", operations, once, intent.digest)
+            kept = found[at] = OutboxEntry.from_decoded(b"", b"", intent.operations, once, intent.digest)
             kept.request, kept.is_enforced = intent.request, body.once is not None
             kept.once, kept.payer = body.once, intent.payer
             new.append(kept)

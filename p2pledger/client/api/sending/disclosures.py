@@ -2,13 +2,16 @@
 
 A hash lock's secret lets the lock's owner take both sides of a swap. A lottery's secret shows the draw too early, and a
 regulatory order warns its target. A block also publishes a transaction that has expired in a halt, so these last as
-long as a draft.
+long as a draft. That is longer than a split waits for calls, so one that counts units also gets a draft's stamp.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import os
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
+
+from p2pledger.primitives.market.drafts import StampDraft
 
 if TYPE_CHECKING:
     from p2pledger.primitives.schema.schemas import Operation
@@ -23,6 +26,17 @@ def is_disclosure(operation: Operation) -> bool:
     if name == "FulfilEscrow":
         return bool(getattr(operation, "preimage", b""))
     return name == "RevealSecret" or (name in _ORDERS and not getattr(operation, "lifts", b""))
+
+
+def with_stamp_for_units(operations: Sequence[Operation], now_ms: int) -> tuple[Operation, ...]:
+    """Return a disclosure's operations, with a stamp if they may count units that a reorganisation could change.
+
+    A secret counts none, and neither does an order over everything in its scope.
+    """
+    may_count_units = any(not is_disclosure(each) or getattr(each, "quantity", 0) for each in operations)
+    if not may_count_units or isinstance(operations[-1], StampDraft):
+        return tuple(operations)
+    return *operations, StampDraft(os.urandom(16), now_ms)
 
 
 def restrictive_orders(operations: Iterable[Operation]) -> list[Operation]:

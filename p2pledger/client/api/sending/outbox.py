@@ -41,6 +41,7 @@ from p2pledger.primitives.chain.validity import is_deadline
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.drafts import without_stamp
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.salts import digest_of
 from p2pledger.primitives.schema.schemas import Operation
@@ -110,7 +111,7 @@ class OutboxEntry:
         """Build a record by decoding a signed transaction. The digest is computed only if it has an idempotency key."""
         known = SignedTransaction.decode(signed, limit_bytes=len(signed))
         operations = known.transaction.operations
-        digest = digest_of(operations) if name else b""
+        digest = digest_of(without_stamp(operations)) if name else b""
         entry = cls.from_decoded(known.id, signed, operations, name, digest)
         entry.is_enforced = bool(name and known.transaction.once)
         entry.once, entry.payer = known.transaction.once, known.transaction.fee_payer

@@ -1,0 +1,74 @@
+"""A regulatory order lasts a day, and still never counts the units of a later split."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import trio
+
+from p2pledger import Cluster
+from p2pledger.client.api.sending.deliveries import TransactionIntent
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.reasons import Reason
+from tests.services.web.market import MEMBERS
+
+SHARE = "DE0007164600@CSDC"
+ORDER = {"authority": "CSRC", "approver": "CBIRC", "party": "broker-1", "asset": SHARE}
+SEIZURE = ORDER | {"power": "forced_transfer", "quantity": 40, "target": "broker-2"}
+
+
+@pytest.fixture
+async def cluster():
+    """At noon on the record date of a reverse split, which turns broker-1's 1,000 shares into 100."""
+    async with Cluster(1, seed=7, processes=False, index=False, members=MEMBERS) as running:
+        market = (await running.ledger()).market
+        (await market.define(asset=SHARE, kind="security", decimals=0, issuer="broker-2", name="Share")).check()
+        (await market.issue(asset=SHARE, target="broker-1", amount=1_000)).check()
+        now = datetime.now(UTC)
+        noon = now.replace(hour=12) + timedelta(days=2)
+        split = {"kind": "split", "outturns": f"{SHARE},1,10,0", "record_day": str(noon.date())}
+        (await market.announce_reorganisation(by="broker-2", asset=SHARE, **split)).check()
+        await running.fast_forward(noon - now)
+        yield running
+
+
+async def signed_as_draft(ledger, operations, monkeypatch):
+    payer, keypairs = await ledger.signing(operations)
+    return (await ledger.client.draft(operations, payer)).sign(keypairs)
+
+
+async def signed_in_a_halt(ledger, operations, monkeypatch):
+    intent = TransactionIntent(operations, *await ledger.signing(operations))
+
+    async def wait_in_halt(_):
+        await trio.sleep_forever()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(ledger.client, "_deliver", wait_in_halt)
+        with pytest.raises(InvalidInput, match="final within") as late:
+            await ledger.client.execute_intents([intent], 2)
+    return late.value.signed
+
+
+@pytest.mark.parametrize("sign", [signed_as_draft, pytest.param(signed_in_a_halt, marks=pytest.mark.slow)])
+async def test_a_late_order_is_refused_only_if_it_has_a_quantity(cluster, monkeypatch, sign):
+    ledger = await cluster.ledger()
+    orders = [await ledger.operation("order", **terms) for terms in (SEIZURE, ORDER | {"power": "freeze"})]
+    signed = [await sign(ledger, [each], monkeypatch) for each in orders]
+    await cluster.fast_forward("20h")
+    assert (await ledger.holdings("broker-1"))[SHARE] == 100
+    outcomes = await ledger.client.submit_and_wait(signed)
+    assert [each.reason for each in outcomes] == [Reason.DRAFT_ENDED, Reason.OK]
+    assert not (await ledger.holdings("broker-2")).get(SHARE)
+
+
+@pytest.mark.slow
+async def test_orders_before_and_after_the_split_count_their_own_units(cluster, tmp_path):
+    ledger = await cluster.ledger()
+    ledger.client.keep_outbox(tmp_path / "orders")
+    first = (await ledger.market.order(**SEIZURE, document="5a" * 32, once="order-1")).check()
+    assert first.objects == (first.made,)
+    await cluster.fast_forward("20h")
+    (await ledger.market.order(**SEIZURE, document="5b" * 32)).check()
+    again = await (await cluster.ledger("CSRC")).market.order(**SEIZURE, document="5a" * 32, once="order-1")
+    assert (again.is_repeat, again.made) == (True, first.made)
+    assert (await ledger.holdings("broker-2"))[SHARE] == 4 + 40
