@@ -12,14 +12,16 @@ connected, and its limit of ten messages a second is lifted. NATS has one more p
     alerts      the latency of each delivery at the nodes that neither publish nor want frames
     frames      the latency of each delivery
     moved       the bytes that the frames add on the loopback interface, as a multiple of the bytes that are wanted
+    lost        the deliveries that are missing 10 s after the last message was due
 
 It needs Linux, and a loopback interface that nothing else uses. The rounds alternate between the systems, and the
-figures are their medians. A lost message fails the run.
+figures are their medians. A loss in our gossip fails the run.
 """
 
 from __future__ import annotations
 
 import argparse
+import logging
 import multiprocessing
 import random
 import shutil
@@ -44,6 +46,7 @@ from p2pledger.lab.bench.interruption import run_script
 SYSTEMS: Final = ("gossip", "libp2p", "nats")
 _ALERT_BYTES: Final = 100
 _FRAME_SUBSCRIBERS: Final = 2
+_LOST_AFTER_S: Final = 10
 Receive = Callable[[], Awaitable[Any]]
 Connected = tuple[str, Publish, dict[str, Receive]]
 """A node's address, its way to publish, and for each topic its way to get the next message."""
@@ -65,6 +68,7 @@ async def _connect_libp2p(stack: AsyncExitStack, addresses: list[str], topics: l
     multiaddr, routing = import_module("multiaddr").Multiaddr, import_module("libp2p.pubsub.gossipsub")
     run_service = import_module("libp2p.tools.anyio_service").background_trio_service
     host = import_module("libp2p").new_host()
+    logging.getLogger("libp2p").setLevel(logging.ERROR)  # It warns of each frame that it keeps for a non-subscriber.
     await stack.enter_async_context(host.run(listen_addrs=[multiaddr("/ip4/127.0.0.1/tcp/0")]))
     # The degrees and the heartbeat are those of the specification.
     router = routing.GossipSub([routing.PROTOCOL_ID_V12], 6, 4, 12, heartbeat_interval=1, spam_protection_enabled=False)
@@ -84,10 +88,11 @@ _CONNECT: Final = {"libp2p": _connect_libp2p, "nats": _connect_nats}
 async def _serve(system: str, addresses: list[str], topics: list[str], pipe: Connection) -> None:
     """Answer each command with the latencies by topic. A node without topics publishes."""
 
-    async def collect(topic: str, count: int) -> None:
-        for _ in range(count):
-            [sent_s] = struct.unpack_from("d", (await receivers[topic]()).data)
-            latencies_ms[topic].append(1_000 * (time.monotonic() - sent_s))
+    async def collect(topic: str, count: int, rate: float) -> None:
+        with anyio.move_on_after(count / rate + _LOST_AFTER_S):
+            for _ in range(count):
+                [sent_s] = struct.unpack_from("d", (await receivers[topic]()).data)
+                latencies_ms[topic].append(1_000 * (time.monotonic() - sent_s))
 
     async with AsyncExitStack() as stack:
         address, publish, receivers = await _CONNECT.get(system, _connect_gossip)(stack, addresses, topics)
@@ -100,7 +105,7 @@ async def _serve(system: str, addresses: list[str], topics: list[str], pipe: Con
                     if not topics:
                         tasks.start_soon(publish_at_rate, publish, count, rate, size_bytes, topic)
                     elif topic in topics:
-                        tasks.start_soon(collect, topic, count)
+                        tasks.start_soon(collect, topic, count, rate)
             pipe.send(latencies_ms)
 
 
@@ -124,10 +129,12 @@ def _measure(system: str, options: argparse.Namespace, seed: int) -> dict[str, f
         answers = [receive_from(pipe, 60 + seconds) for pipe in pipes]
         alerts_ms = [each for answer in answers if list(answer) == ["alerts"] for each in answer["alerts"]]
         frames_ms = [each for answer in answers for each in answer.get("frames", ())]
+        lost.extend(loads[topic][0] - len(answer[topic]) for answer in answers for topic in answer.keys() & loads)
         return alerts_ms, frames_ms, _loopback_bytes() - began_bytes
 
     publisher, *recorders = random.Random(seed).sample(range(options.nodes), 1 + _FRAME_SUBSCRIBERS)
     pipes: list[Connection] = []
+    lost: list[int] = []
     with ExitStack() as stack:
         if system == "baseline":  # A spawned process takes this path before its imports.
             sys.path.insert(0, str(options.baseline.resolve()))
@@ -146,7 +153,9 @@ def _measure(system: str, options: argparse.Namespace, seed: int) -> dict[str, f
         run(1, has_frames=True)
         alone_ms, _, alone_bytes = run(options.seconds, has_frames=False)
         alerts_ms, frames_ms, all_bytes = run(options.seconds, has_frames=True)
-    figures = {"moved / wanted": (all_bytes - alone_bytes) / (len(frames_ms) * options.size)}
+    if system == "gossip" and sum(lost):
+        sys.exit(f"gossip has lost {sum(lost):,} deliveries")
+    figures = {"moved / wanted": (all_bytes - alone_bytes) / (len(frames_ms) * options.size), "lost": sum(lost)}
     for name, latencies_ms in ("alerts alone", alone_ms), ("alerts beside frames", alerts_ms), ("frames", frames_ms):
         cuts = quantiles(latencies_ms, n=100)
         figures |= {f"{name}, p50 ms": cuts[49], f"{name}, p99 ms": cuts[98]}
