@@ -290,3 +290,25 @@ def test_a_request_with_a_key_refuses_a_deals_draft_without_one(tmp_path):
         for request, other in requests:
             settle_request(ledger, request, other)
         assert ledger.holdings(B)[BOND] == before + 5
+
+
+def test_a_request_of_a_keyed_draft_and_a_payment_keeps_its_key(tmp_path):
+    trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
+    fee = {"source": B, "target": "broker-3", "asset": CASH, "amount": 7}
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        before = cluster.ledger().holdings("broker-3")[CASH]
+        with sync.connect(directory_of(cluster, tmp_path / B, B)) as own, suppress(P2PLedgerError):
+            own.approve(own.request_approval([own.draft("trade", **trade, once="T-1"), ("transfer", fee)], once="T-1"))
+            own.transfer(B, "broker-3", CASH, 7, once="T-1")
+        assert cluster.ledger().holdings("broker-3")[CASH] - before <= 7
+
+
+def test_a_requests_key_reaches_a_deals_draft_with_another_key(tmp_path):
+    trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        ledger = cluster.ledger()
+        before = ledger.holdings(B)[BOND]
+        ledger.trade(**trade, once="T-1").check()
+        with sync.connect(directory_of(cluster, tmp_path / B, B)) as own, suppress(P2PLedgerError):
+            settle_request(ledger, own.request_approval([own.draft("trade", **trade, once="D-1")], once="T-1"), A)
+        assert ledger.holdings(B)[BOND] == before + 5

@@ -49,6 +49,8 @@ def concerns(reader: Reader, data: bytes) -> bool:
 def _reveals_dealers(reader: Reader, operation: Operation) -> bool:
     if not isinstance(operation, RequestQuotes) or all(map(reader.may_read, operation.dealers)):
         return False
+    if any(map(reader.may_read, operation.dealers)):  # A dealer may also be the bank whose money is quoted.
+        return not reader.may_read(operation.by)
     return not any(reader.may_read(operation.by, asset) for asset in (operation.security, operation.money))
 
 

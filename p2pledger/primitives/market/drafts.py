@@ -5,7 +5,7 @@ Rules: ``drafts/rules.py``; the manual: docs/integrating/keys.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS, MAX_IDEMPOTENCY_DAYS
@@ -160,6 +160,11 @@ class StampDraft(Operation):
     def has_chosen_key(self) -> bool:
         """Whether its author gave the draft an idempotency key, which a direct call may have too."""
         return bool(self.idempotency_key) and not self.idempotency_key.startswith(REFERENCE_KEY_PREFIX)
+
+
+def executes_stored_operations(operations: Sequence[Operation]) -> bool:
+    """Return whether a transaction executes a posted draft or an approved step, to which nothing may be added."""
+    return any(type(each).__name__ in ("ExecuteDraft", "ExecuteApproved") for each in operations)
 
 
 def without_stamp(operations: Iterable[Operation]) -> tuple[Operation, ...]:

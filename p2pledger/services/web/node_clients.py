@@ -16,7 +16,7 @@ from p2pledger.client.api.preparing.own_sides import has_entries
 from p2pledger.client.api.preparing.private_salts import with_private_salts
 from p2pledger.client.api.sending.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
-from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
+from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S, is_deadline
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repeats import with_derived_salt
@@ -68,14 +68,15 @@ class Drafter(Ledger):
 
         Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties. ``may_read`` limits
         the accounts whose earlier instructions are looked up. With ``is_call``, calls of the application that one key
-        can sign last as long as the library's, and have no stamp: it would double the fee, and keep a row for weeks.
+        can sign get the library's deadline, and no stamp: it would double the fee, and keep a row for weeks.
         """
         plain = self._normalise_operations(operations)
 
         async def make(names: Names) -> Transaction:
             made = await self._build_for_reader(plain, names, may_read)
             if is_call and await self._needs_one_key(made):
-                return await self.client.draft(made, bytes(32))
+                if is_deadline((call := await self.client.draft(made, bytes(32))).valid_until):
+                    return call
             return await self.client.draft(await with_stamp(self.client, made), bytes(32), valid_for_s=DRAFT_VALIDITY_S)
 
         return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)

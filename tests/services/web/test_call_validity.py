@@ -3,16 +3,18 @@
 import json
 import time
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from p2pledger import InvalidInput
 from p2pledger.client.api.drafting.drafts import Draft
+from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.chain.validity import SHORT_LEAD_MS
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.sync import Cluster
 from tests.market.features.applications.files import write
-from tests.services.web.conftest import bearer, keypair
+from tests.services.web.conftest import bearer, keypair, served
 
 pytestmark = pytest.mark.slow
 COUNTER = """
@@ -20,6 +22,12 @@ class App(Application):
     @transaction
     def count(self, ctx: Context) -> None:
         ctx.store["count"] = ctx.store.get("count", 0) + 1
+"""
+VAULT = """
+class App(Application):
+    @transaction
+    def deposit(self, ctx: Context) -> None:
+        ctx.accept("DE0007164600@CSDC", 1)
 """
 
 
@@ -60,3 +68,22 @@ def test_a_file_of_calls_that_lasts_a_day_needs_its_stamp(cluster):
     draft.transaction = replace(draft.transaction, operations=draft.transaction.operations[:-1])
     with pytest.raises(InvalidInput, match="no stamp"):
         ledger.sign(draft)
+
+
+@pytest.mark.parametrize(("rules", "minutes"), [(9, 24 * 60), (10, 6)])
+def test_a_new_call_can_pay_in_a_share_after_its_split(tmp_path, rules, minutes):
+    share, application = "DE0007164600@CSDC", write(tmp_path / "vault.py", VAULT)
+    options = {"brokers": 3, "processes": False, "rules": rules, "start": "2020-03-02"}
+    with Cluster(1, application=application, **options) as cluster, served(folder_of(cluster.directory)) as web:
+        market, key = cluster.ledger().market, keypair(cluster, "broker-1")
+        market.define(asset=share, kind="security", decimals=0, issuer="broker-2", name="Share").check()
+        market.issue(asset=share, target="broker-1", amount=10).check()
+        split = {"kind": "split", "outturns": f"{share},2,1", "record_day": "2020-03-02"}
+        market.announce_reorganisation(by="broker-2", asset=share, **split).check()
+        cluster.fast_forward(datetime(2020, 3, 3, tzinfo=UTC) + timedelta(minutes=minutes))
+        assert cluster.ledger().holdings("broker-1")[share] == 20
+        body = json.dumps({"by": "broker-1", "method": "deposit", "pay": {share: "1"}}).encode()
+        draft = web.post("application/calls", body, **bearer(web, key))
+        signature = key.sign(bytes.fromhex(draft["message"]))
+        web.post(f"drafts/{draft['id']}/signatures?key={key.public_key.hex()}&signature={signature.hex()}")
+        assert web.post(f"drafts/{draft['id']}/submission")["code"] == "ok"

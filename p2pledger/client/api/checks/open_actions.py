@@ -15,12 +15,14 @@ from p2pledger.primitives.responses.packing import unpack
 from p2pledger.primitives.responses.queries import ViewAnswer
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.reading.shared_reads import SharedReads
 
 Action = AnnounceAction | AnnounceReorganisation
 
 
-async def fetch_open_actions(client: Client, assets: Iterable[bytes], action: bytes = b"") -> dict[bytes, OpenActions]:
+async def fetch_open_actions(
+    client: SharedReads, assets: Iterable[bytes], action: bytes = b""
+) -> dict[bytes, OpenActions]:
     """Return each asset's unfinished actions, in one request. The answers also give the status of ``action``."""
     listed, found = sorted(set(assets)), {}
     queries = [("view", ("open_actions", (asset, action))) for asset in listed]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from p2pledger.client.api.checks.open_actions import fetch_open_actions
 from p2pledger.client.api.reading.transaction_lookup import fetch_block_time_ms
 from p2pledger.client.risks import Risk, confirm_risk
-from p2pledger.primitives.chain.validity import first_valid_ms, is_deadline
+from p2pledger.primitives.chain.validity import CALL_VALIDITY_S, first_valid_ms, is_deadline, is_long_lived
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.names import asset_text
@@ -20,6 +20,7 @@ from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
+    from p2pledger.client.api.reading.shared_reads import SharedReads
     from p2pledger.primitives.chain.transactions import Transaction
 
 
@@ -34,12 +35,8 @@ async def require_present_units(client: Client, operations: Sequence[Operation])
 
 
 async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
-    """Raise InvalidInput ``risk_not_accepted`` if a draft without a stamp may predate such a reorganisation.
-
-    A draft is taken to be as old as its ``valid_until`` allows, so one with a short validity looks older than it is.
-    """
-    reorganised_ms, event = await _fetch_last_reorganisation(client, body.operations)
-    if reorganised_ms and await _fetch_first_valid_ms(client, body.valid_until) < reorganised_ms:
+    """Raise InvalidInput ``risk_not_accepted`` if a draft without a stamp may predate such a reorganisation."""
+    if event := await find_later_reorganisation(client, body):
         [receipt] = (await client.lookup([(body.valid_until, body.id)])).lines
         if receipt is None:  # Otherwise sending it again only reports its outcome.
             confirm_risk(
@@ -49,13 +46,22 @@ async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
             )
 
 
-async def _fetch_first_valid_ms(client: Client, valid_until: int) -> int:
+async def find_later_reorganisation(client: SharedReads, body: Transaction) -> str:
+    """Return the description of a reorganisation of a transaction's assets that may be newer than it, or "".
+
+    A transaction is dated by its ``valid_until``, so one with an unusually short validity looks older than it is.
+    """
+    reorganised_ms, event = await _fetch_last_reorganisation(client, body.operations)
+    return event if reorganised_ms and await _fetch_made_ms(client, body.valid_until) < reorganised_ms else ""
+
+
+async def _fetch_made_ms(client: SharedReads, valid_until: int) -> int:
     if is_deadline(valid_until):
-        return first_valid_ms(valid_until)
+        return first_valid_ms(valid_until) if is_long_lived(valid_until) else valid_until - 1_000 * CALL_VALIDITY_S
     return await fetch_block_time_ms(client, max(0, valid_until - client.genesis.parameters.replay_window))
 
 
-async def _fetch_last_reorganisation(client: Client, operations: Sequence[Operation]) -> tuple[int, str]:
+async def _fetch_last_reorganisation(client: SharedReads, operations: Sequence[Operation]) -> tuple[int, str]:
     """Return the time and a description of the last change of the units of any asset in the operations, or (0, "")."""
     assets = [x for each in operations for field in each.form for x in _assets_in(field, getattr(each, field.name))]
     changes = [

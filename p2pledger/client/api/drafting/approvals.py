@@ -23,7 +23,7 @@ from p2pledger.client.api.checks.upgrade_risks import confirm_upgrades
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.code.program_files import names_with_descriptions
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of, total_text
-from p2pledger.client.api.drafting.draft_stamps import require_usable, with_request_key
+from p2pledger.client.api.drafting.draft_stamps import KEYED_DRAFTS_HINT, require_usable, with_request_key
 from p2pledger.client.api.drafting.drafts import Draft, format_columns
 from p2pledger.client.api.drafting.posted import PostedDrafts, deadline_ms
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
@@ -285,7 +285,10 @@ class ApprovalQueue:
                         raise _equal_step_error(f"step {number} repeats request {line.id.hex()[:16]}")
 
     async def _key_to_hold(self, once: str, transactions: Sequence[Sequence[Operation]]) -> bytes:
-        """Return the digest of a request's key, unless the rules lack held keys, or one of its drafts needs the key."""
+        """Return the digest of a request's key, unless the rules lack held keys, or its draft needs the key.
+
+        Raises InvalidInput if that draft has other steps beside it, which the key would then not protect.
+        """
         if not once or not await self._is_in_force(Gate.HELD_KEYS):
             return b""
         key, drafts = key_digest(once), PostedDrafts(self.client, (), self.names, self._timeout_s)
@@ -293,6 +296,9 @@ class ApprovalQueue:
             first = operations[0]
             drafted = (await drafts.get(first.draft)).operations if isinstance(first, SignDraft) else operations
             if any(isinstance(each, StampDraft) and each.by and each.idempotency_key == key for each in drafted):
+                if len(transactions) > 1:
+                    what = "one of several steps is a draft with the request's idempotency key"
+                    raise InvalidInput(what, why="only one of them can keep it", hint=KEYED_DRAFTS_HINT, code="usage")
                 return b""
         return key
 

@@ -28,6 +28,7 @@ from p2pledger.primitives.market.drafts import (
     REFERENCE_KEY_PREFIX,
     STAMP_LIFETIME_DAYS,
     StampDraft,
+    executes_stored_operations,
 )
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.parties import RegisterParty
@@ -44,6 +45,7 @@ type Route = Literal["file", "posting", "request"]
 
 _MAX_CLOCK_SKEW_MS: Final = 60_000
 _NEW_DRAFT: Final = "Make a new draft"
+KEYED_DRAFTS_HINT: Final = "Give each draft its own key when you make it, and prepare the request without one"
 
 
 def _needs_stamp(operations: Sequence[Operation]) -> bool:
@@ -52,9 +54,10 @@ def _needs_stamp(operations: Sequence[Operation]) -> bool:
     Answers to drafts and requests name their subject. Votes, claims of escrows and registrations count once, and some
     are recognised only if they stand alone.
     """
-    if any(isinstance(each, (*DRAFT_OPERATIONS, *APPROVAL_OPERATIONS)) for each in operations):
+    if executes_stored_operations(operations):
         return False
-    return not all(each.is_urgent or isinstance(each, FulfilEscrow | Open | RegisterParty) for each in operations)
+    counted_once = *DRAFT_OPERATIONS, *APPROVAL_OPERATIONS, FulfilEscrow, Open, RegisterParty
+    return not all(each.is_urgent or isinstance(each, counted_once) for each in operations)
 
 
 def are_calls_of_one(operations: Sequence[Operation]) -> bool:
@@ -122,7 +125,7 @@ async def with_request_key(
     A request holds its key only for its own account, so another signer could make the same deal under the same key.
     Several steps cannot each use up the whole key, so their stamps have no author, and use it up only for their own
     operations. A step that equals an earlier one gets a derived key. Raises InvalidInput if the request would outlast
-    its key, or if such a step is a draft without a key: another stamp would make it another draft.
+    its key, or if such a step is a draft without that key: another stamp would make it another draft.
     """
     now_ms, seen = (await read_node_clock(client)).time_ms, Counter[bytes]()
     stamped = list(steps)
@@ -130,12 +133,12 @@ async def with_request_key(
         if len(accounts) == 1 or not _needs_stamp(operations):
             continue
         if isinstance(operations[-1], StampDraft):
-            if operations[-1].has_chosen_key:
+            if operations[-1].idempotency_key == key_digest(once):
                 continue
             raise InvalidInput(
-                f"step {at + 1} is a draft without an idempotency key, and needs another firm",
-                why="a request's key cannot enter its draft, so that firm's own draft of the deal would settle too",
-                hint="Give the key when you make the draft, or prepare the request without one",
+                f"step {at + 1} needs another firm, and is a draft without this idempotency key",
+                why="the key cannot be added to a draft, so that firm's own draft of the deal would settle too",
+                hint=KEYED_DRAFTS_HINT,
                 code="usage",
             )
         stamp = stamp_with_key(client.genesis, once, now_ms, author, accounts)

@@ -437,6 +437,7 @@ class ReliableSubmitter(Submissions):
         found = await self._deliver(list(signed.values()))
         for _ in range(_MAX_RENEWALS):
             missed = [at for at, data in sent.items() if _has_missed_deadline(data, found[signed[at].id])]
+            missed = [at for at in missed if await self._counts_present_units(sent[at])]
             if not (again := {at: intents[at] for at in missed if intents[at].operations and intents[at].keypairs}):
                 break
             self.signing_clock.reset()
@@ -450,6 +451,12 @@ class ReliableSubmitter(Submissions):
             intents[at].outcome = found[kept.id]
             if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
                 raise idempotency_conflict_error(kept.name, found[kept.id].rule)
+
+    async def _counts_present_units(self, signed: bytes) -> bool:
+        """Return whether no reorganisation has changed the units of a transaction since it was signed."""
+        from p2pledger.client.api.checks.void_drafts import find_later_reorganisation
+
+        return not await read_with_retry([self], lambda: find_later_reorganisation(self, _decode_body(signed)), inf)
 
     async def _sign(self, numbered: Iterable[tuple[int, TransactionIntent]], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, given with its position, unless it already has a transaction that may settle."""

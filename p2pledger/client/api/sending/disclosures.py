@@ -11,7 +11,7 @@ import os
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from p2pledger.primitives.market.drafts import StampDraft
+from p2pledger.primitives.market.drafts import StampDraft, executes_stored_operations
 
 if TYPE_CHECKING:
     from p2pledger.primitives.schema.schemas import Operation
@@ -31,10 +31,11 @@ def is_disclosure(operation: Operation) -> bool:
 def with_stamp_for_units(operations: Sequence[Operation], now_ms: int) -> tuple[Operation, ...]:
     """Return a disclosure's operations, with a stamp if they may count units that a reorganisation could change.
 
-    A secret counts none, and neither does an order over everything in its scope.
+    A secret counts none, and neither does an order over everything in its scope. A reorganisation voids a posting or an
+    approved step by itself.
     """
     may_count_units = any(not is_disclosure(each) or getattr(each, "quantity", 0) for each in operations)
-    if not may_count_units or isinstance(operations[-1], StampDraft):
+    if not may_count_units or executes_stored_operations(operations) or isinstance(operations[-1], StampDraft):
         return tuple(operations)
     return *operations, StampDraft(os.urandom(16), now_ms)
 

@@ -1,5 +1,6 @@
 """A regulatory order lasts a day, and still never counts the units of a later split."""
 
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -72,3 +73,32 @@ async def test_orders_before_and_after_the_split_count_their_own_units(cluster, 
     again = await (await cluster.ledger("CSRC")).market.order(**SEIZURE, document="5a" * 32, once="order-1")
     assert (again.is_repeat, again.made) == (True, first.made)
     assert (await ledger.holdings("broker-2"))[SHARE] == 4 + 40
+
+
+async def test_a_draft_that_also_declines_a_posting_does_not_count_new_units(cluster):
+    ledger, delivery = await cluster.ledger(), {"source": "broker-1", "target": "broker-2", "asset": SHARE}
+    price = {"source": "broker-2", "target": "broker-1", "asset": "CNY@ICBC", "amount": 1}
+    posted = await ledger.post(await ledger.draft("transfer", **price), by="broker-1", deadline="3d")
+    decline = "decline_draft", {"draft": posted.id, "by": "broker-1"}
+    with suppress(InvalidInput):  # Refusing the combination is right too.
+        draft = await ledger.draft_of([decline, ("transfer", delivery | {"amount": 40})])
+        await ledger.sign(draft)
+        await cluster.fast_forward("20h")
+        await ledger.submit(draft)
+    assert not (await ledger.holdings("broker-2")).get(SHARE)
+
+
+async def test_a_call_that_expires_in_a_halt_is_not_signed_again_after_a_split(cluster, monkeypatch):
+    ledger = await cluster.ledger()
+    await cluster.fast_forward("11h")
+    deliver = ledger.client._deliver
+
+    async def wait_in_halt(entries):
+        monkeypatch.undo()
+        await cluster.fast_forward("1h10m")
+        return await deliver(entries)
+
+    monkeypatch.setattr(ledger.client, "_deliver", wait_in_halt)
+    with suppress(InvalidInput):
+        await ledger.transfer("broker-1", "broker-2", SHARE, 40, timeout_s=7_200)
+    assert not (await ledger.holdings("broker-2")).get(SHARE)

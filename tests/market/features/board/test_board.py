@@ -291,6 +291,14 @@ def test_a_dealer_reads_no_transaction_that_names_its_rivals(world):
             assert {x for x in names if concerns(Reader(world.version, key(x).public_key, x), data)} == readers
 
 
+def test_a_dealer_whose_money_is_quoted_reads_no_rivals_either(world):
+    close(world)
+    bank = Reader(world.version, key("icbc").public_key, "icbc")
+    for asked, may_read in ([ALICE, BOB], True), ([account("icbc")], True), ([ALICE, account("icbc")], False):
+        operation = RequestQuotes(CAROL, salt(), Side.BUY, BOND, 100, CASH, LATER, tuple(sorted(asked)))
+        assert concerns(bank, world.signed(operation, "carol")) == may_read
+
+
 def test_views_come_in_pages(world, monkeypatch):
     monkeypatch.setattr(board_views, "PAGE", 2)
     made = [PostIndication(ALICE, salt(), Side.SELL, asset, 1, CASH, LATER) for asset in (BOND, SHARE) * 3]
