@@ -153,7 +153,7 @@ def python_history(state: Readable, spec: Chainspec, height: int) -> tuple[Pytho
     assert spec.application is not None
     founding = spec.application.python
     lines = [PythonLine(0, (founding,) if founding >= OLDEST_PYTHON else (founding, OLDEST_PYTHON))]
-    epochs = [epoch for version, epoch in activations(state).items() if version >= 10]
+    epochs = [epoch for version, epoch in activations(state).items() if Gate.METERED_APPLICATIONS.applies(version)]
     if founding < OLDEST_PYTHON and epochs and min(epochs) <= spec.epoch_of(height + 1):
         lines.append(PythonLine(min(epochs) * spec.parameters.epoch_blocks + 1, (OLDEST_PYTHON,)))
     voted = [PythonLine(U64_MAX - int.from_bytes(key[1:9]), row.versions) for key, row in Books(state).rows(PythonRow)]
