@@ -4,7 +4,13 @@ cdef extern from *:
     """
     static PyObject *p2l_frame_evaluate(PyThreadState *thread, struct _PyInterpreterFrame *frame, int throws)
     {
-        return _PyEval_EvalFrameDefault(thread, frame, throws);
+        if (!thread->tracing)
+            return _PyEval_EvalFrameDefault(thread, frame, throws);
+        /* Only some nodes have a tracer, a profiler or an audit hook, so the frames of these take no level. */
+        thread->py_recursion_remaining++;
+        PyObject *result = _PyEval_EvalFrameDefault(thread, frame, throws);
+        thread->py_recursion_remaining--;
+        return result;
     }
 
     /* The evaluator belongs to the interpreter, so runs in several threads share it. The GIL protects the count. */
