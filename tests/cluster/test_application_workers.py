@@ -18,6 +18,7 @@ from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
+from tests.market.features.applications.files import write
 from tests.polling import wait_until
 from tests.services.web.conftest import keypair
 
@@ -68,6 +69,33 @@ def test_a_long_call_of_c_hangs_no_trial_and_no_query(tmp_path, rules):
             ledger.simulate_call("check", by="alice", size=ENDLESS)
         assert ledger.call("check", by="alice", size=3, once="first").value == ledger.query("count", size=3).value == 1
         assert "the trial of 'check' has failed" in cluster.log_path("node-1").read_text()
+
+
+SEATING = """
+class Seat:
+    def __init__(self, number):
+        self.number = number
+
+    def __eq__(self, other):
+        return self.number == other.number
+
+    def __hash__(self):
+        return 1
+
+class App(Application):
+    @transaction
+    def count(self, ctx: Context, seats: int) -> int:
+        return len({Seat(number): None for number in range(seats)})
+"""
+
+
+def test_keys_with_one_hash_reach_no_block(tmp_path):
+    """Three thousand of them are within the steps, and would hold up each node for half a minute."""
+    with sync.Cluster(1, application=write(tmp_path / "a.py", SEATING)) as cluster:
+        ledger = cluster.ledger("alice")
+        with pytest.raises(Refused, match="TookTooLong"):
+            ledger.call("count", by="alice", seats=3_000)
+        assert ledger.call("count", by="alice", seats=30).value == 30
 
 
 def test_a_call_after_other_operations_is_tried(tmp_path):

@@ -7,6 +7,7 @@ from the folder of the user's own node (``engine/directory/applications.py``). I
 
 from __future__ import annotations
 
+import ast
 import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping
@@ -19,7 +20,7 @@ from p2pledger.primitives.applications.metering.meter import LOADING, Sealed
 from p2pledger.primitives.applications.metering.models import find_model_fault
 from p2pledger.primitives.applications.metering.sealing import seal
 from p2pledger.primitives.applications.modules import Modules
-from p2pledger.primitives.applications.packages import digest_of_source, outside_imports
+from p2pledger.primitives.applications.packages import digest_of_source, executed_nodes, files_of, outside_imports
 from p2pledger.primitives.applications.warning_filter import ignore_warnings
 from p2pledger.primitives.errors import InvalidInput, NodeStopped
 
@@ -30,6 +31,8 @@ _COUNTED_IMPORT: Final = re.compile(
     r"|annotated_types|pydantic|typing_extensions)(\..*)?"
 )
 """The modules whose work follows from their arguments, or has a price in ``metering/``."""
+_UNPRICED_METHODS: Final = frozenset({"__bool__", "__hash__", "__len__"})
+"""No step counts their runs in a lookup or a test of truth. Keys with one hash also take quadratic time."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -39,8 +42,7 @@ class ApplicationCode:
     ``replaces`` is the hash of the version that it stands in for, if any. ``requirements`` are the libraries that its
     modules state, as NAME==VERSION. ``sealed`` is None if the code was loaded without metering, as a version needs that
     was installed under rules version 9. Only such a version may have a ``metering_fault``, which says why its modules
-    cannot be loaded with metering. ``counts_all_work`` is true if it is metered and imports only priced modules, so
-    that its steps limit its time.
+    cannot be loaded with metering. ``counts_all_work`` is true if it is metered, and its steps limit its time.
     """
 
     name: str
@@ -112,10 +114,25 @@ def _read_class(source: bytes, name: str, path: str, *, is_metered: bool) -> App
     for variable, value in (sealed or {}).values():
         if fault := find_model_fault(value):
             raise InvalidInput(f"{variable} {fault}", where=path, code="bad_application")
-    counts_all_work = is_metered and all(map(_COUNTED_IMPORT.fullmatch, outside_imports(source)))
+    counts_all_work = is_metered and _steps_limit_time(source)
     return ApplicationCode(
         name, digest, path, source, instance, methods, modules, replaces, requirements, sealed, counts_all_work
     )
+
+
+def _steps_limit_time(source: bytes) -> bool:
+    """Return whether a source imports only priced modules, and defines none of ``_UNPRICED_METHODS``."""
+    nodes = (node for text in files_of(source).values() for node in executed_nodes(text))
+    if any(map(_defines_unpriced_method, nodes)):
+        return False
+    return all(map(_COUNTED_IMPORT.fullmatch, outside_imports(source)))
+
+
+def _defines_unpriced_method(node: ast.AST) -> bool:
+    match node:
+        case ast.FunctionDef(name=name) | ast.Name(id=name, ctx=ast.Store()):
+            return name in _UNPRICED_METHODS
+    return False
 
 
 def _requirements(modules: tuple[ModuleType, ...], path: str) -> tuple[str, ...]:

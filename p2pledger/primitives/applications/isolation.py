@@ -5,6 +5,7 @@
     the levels that a library's caches save     at most ``MAX_CALL_DEPTH`` nested calls of the file's own functions,
                                                 so that its recursion ends far from the last level
     the levels that specialised calls take      one level and one check of the limit for each frame, also in libraries
+    the levels that a tracer's frames take      none for them
     the levels that the ledger's code takes     RecursionError before it enters that code with too few levels left
     the entries of ``functools`` caches         empty caches. A hit takes less stack than a miss
     the decimal context, and context variables  a copy of the decimal context that the file has set, and no variables
@@ -13,7 +14,9 @@
 RecursionError is therefore an ordinary exception of a method. MemoryError is not, since only this node may have met it.
 The file is compiled so that each ``try`` and ``with`` records one before it can be handled.
 
-Recursion in C has a separate limit (``native_stack.py``).
+Recursion in C has a separate limit (``native_stack.py``). Only endless recursion reaches it, as in a comparison of
+lists that contain themselves. That takes long, and the error's text depends on the build. So it uses all steps of a
+metered run, which then fails even if it handles the error.
 """
 
 from __future__ import annotations
@@ -50,6 +53,7 @@ MAX_CALL_DEPTH: Final = 50
 """The nested calls of the file's own functions, including the method."""
 _DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
+_OVERFLOW_GUARD: Final = "__p2pledger_overflow__"
 _CHAIN_GUARD: Final = "__p2pledger_chain__"
 """It is ``islice``. A generator that is resumed from C checks the limit on recursion with either core."""
 _VERSION_MARK: Final = "__p2pledger_version__"
@@ -145,13 +149,16 @@ def run_isolated[T](
         ignore_warnings()
         core.begin_exact_levels()
         try:
-            return function(*arguments, **options)
-        finally:
             try:
+                return function(*arguments, **options)
+            finally:
                 if meter is not None and meter.generators:
                     meter.close_generators()
-            finally:
-                core.end_exact_levels()
+        except RecursionError:
+            _charge_stack_overflow()
+            raise
+        finally:
+            core.end_exact_levels()
 
     try:
         return contextvars.Context().run(call_with_stack, _START_LEVELS, start)
@@ -167,9 +174,10 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
         add_guards(tree)
     for node in list(ast.walk(tree)):
         if isinstance(node, ast.Try | ast.TryStar | ast.With):
-            record = ast.Expr(_call_of(_MEMORY_GUARD))
-            handler = ast.ExceptHandler(ast.Name("MemoryError", ast.Load()), None, [record, ast.Raise()])
-            node.body = [ast.Try(node.body, [handler], [], [])]
+            handlers = [_handler_of("MemoryError", _MEMORY_GUARD)]
+            if is_metered:
+                handlers.append(_handler_of("RecursionError", _OVERFLOW_GUARD))
+            node.body = [ast.Try(node.body, handlers, [], [])]
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             node.body.insert(ast.get_docstring(node) is not None, ast.Expr(_call_of(_DEPTH_GUARD)))
         elif isinstance(node, ast.Lambda):
@@ -183,6 +191,7 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
         _CHAIN_GUARD: itertools.islice,
         _DEPTH_GUARD: _check_call_depth,
         _MEMORY_GUARD: _record_memory_error,
+        _OVERFLOW_GUARD: _charge_stack_overflow,
         "print": print_safely,
         **GUARDS,
     }
@@ -209,6 +218,11 @@ def _call_of(name: str, *arguments: ast.expr) -> ast.Call:
     return ast.Call(ast.Name(name, ast.Load()), list(arguments), [])
 
 
+def _handler_of(error: str, guard: str) -> ast.ExceptHandler:
+    """Return a handler that calls a guard, and raises the error again."""
+    return ast.ExceptHandler(ast.Name(error, ast.Load()), None, [ast.Expr(_call_of(guard)), ast.Raise()])
+
+
 def _check_call_depth() -> None:
     try:
         if sys._getframe(MAX_CALL_DEPTH + 1).f_code is _descend.__code__:
@@ -227,6 +241,12 @@ def _check_call_depth() -> None:
 def _record_memory_error() -> None:
     if run := _run.get(None):
         run.lacks_memory = True
+
+
+def _charge_stack_overflow() -> None:
+    """Use all steps of the run, if the RecursionError that is being handled is that of the thread's stack."""
+    if (meter := active_meter()) and str(sys.exception()).startswith("Stack overflow"):  # Only its text tells.
+        meter.left = -1
 
 
 def _import(

@@ -3,11 +3,12 @@
 import pytest
 
 import p2pledger
+from p2pledger.engine.directory.applications import read_application
 from p2pledger.market.serving.environment import find_obstacle
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
 from p2pledger.validation import Sandbox
 from tests.market.features.applications import snippets
-from tests.market.features.applications.files import write
+from tests.market.features.applications.files import CACHED, write
 from tests.market.features.applications.transcript import HEAD, call, count_steps, create_sandbox
 from tests.market.features.applications.voting import enact
 
@@ -66,6 +67,57 @@ def test_collections_that_contain_themselves_are_not_compared(tmp_path, use):
     (path := tmp_path / "a.py").write_text(HEAD + snippets.application_of([body]))
     with pytest.raises(p2pledger.Refused, match="contains itself cannot be compared"):
         Sandbox(["alice"], application=f"{path}:App", check_determinism=False).call("run_0", by="alice", n=1)
+
+
+CYCLES = "a, b = {}, {}\na['self'], b['self'] = a, b\n"
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        "heapq.heappush([(1, a)], (1, b))",
+        pytest.param(
+            "try:\n    sorted([a, b], key=lambda each: (1, each))\nexcept Exception as error:\n    return str(error)",
+            marks=pytest.mark.slow,
+        ),
+        pytest.param(
+            "for _ in range(1_000):\n    with contextlib.suppress(RecursionError): a in iter([b])",
+            marks=pytest.mark.slow,
+        ),
+    ],
+)
+def test_endless_recursion_in_c_uses_all_steps(tmp_path, use):
+    """No guard sees these comparisons. Each takes most of a second, and its error names the size of the stack."""
+    (path := tmp_path / "a.py").write_text(HEAD + snippets.application_of([CYCLES + use]))
+    sandbox = Sandbox(["alice"], application=f"{path}:App", check_determinism=False)
+    calls = [sandbox.sign_call("run_0", by="alice", n=n) for n in range(3)]
+    assert results_of(sandbox, calls) == ["application_failed"] * 2 + ["block_full"]
+
+
+@pytest.mark.parametrize(
+    ("rules", "use"),
+    [(9, "a == b"), (10, "copy.deepcopy(json.loads('[' * 500 + ']' * 500))"), (10, "a == b")],
+)
+def test_a_method_may_handle_any_other_recursion_error(tmp_path, rules, use):
+    body = f"{CYCLES}try:\n    {use}\nexcept RecursionError:\n    return 'handled'"
+    (path := tmp_path / "a.py").write_text(HEAD + snippets.application_of([body]))
+    sandbox = Sandbox(["alice"], application=f"{path}:App", rules=rules, check_determinism=False)
+    assert sandbox.call("run_0", by="alice", n=1).value == "handled"
+
+
+@pytest.mark.parametrize(
+    ("member", "counts_all_work"),
+    [
+        ("def __hash__(self): return 1", False),
+        ("__hash__ = lambda self: 1", False),
+        ("def __bool__(self): return True", False),
+        ("def __len__(self): return 1", False),
+        ("def __lt__(self, other): return False  # It has no __hash__.", True),
+    ],
+)
+def test_a_version_with_an_unpriced_method_needs_a_worker(tmp_path, member, counts_all_work):
+    application = write(tmp_path / "a.py", f"{CACHED}\nclass Seat:\n    {member}")
+    assert read_application(application).counts_all_work is counts_all_work
 
 
 UNMETERABLE = """
