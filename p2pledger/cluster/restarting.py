@@ -15,7 +15,7 @@ from p2pledger.client.access.institution import NETWORK_JSON, Institution
 from p2pledger.client.risks import Risk, confirm_risk
 from p2pledger.cluster.restart_choice import Report, report_of
 from p2pledger.cluster.restart_plan import Plan, propose
-from p2pledger.engine.directory.applications import allow_installed
+from p2pledger.engine.directory.applications import allow_installed, require_compiled_core
 from p2pledger.engine.directory.config import GENESIS_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_keypair
 from p2pledger.engine.directory.contacts import Contacts
 from p2pledger.engine.directory.restore_detection import has_later_vote, require_newest_votes, require_original
@@ -60,6 +60,7 @@ def _stopped_store(institution: Institution, genesis: Genesis) -> Iterator[Store
     folder, key = institution.node_folder, bytes.fromhex(institution.card.node_key)
     if not (folder / CHAIN_FILE).exists():
         raise InvalidInput("this node has no blocks", where=str(folder), code="no_store")
+    require_compiled_core(genesis)
     allow_installed(folder, genesis)
     with _hinting():
         store = Store.open(

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from p2pledger import core
 from p2pledger.engine.directory.application_libraries import require_deployable, require_libraries
 from p2pledger.engine.directory.application_sources import collect_source, read_source
 from p2pledger.engine.storage.files import write_durably
@@ -28,6 +29,7 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.responses.releases import MAX_REPORTED_APPLICATIONS
 
 APPLICATION_FOLDER: Final = "application"
+CORE_HINT: Final = "Install p2pledger from a wheel or with a C compiler, and unset P2PLEDGER_CORE"
 
 type ApplicationSource = str | os.PathLike[str] | type[Application] | ApplicationCode
 """An application as users name it: ``"FILE:CLASS"``, ``"FOLDER:CLASS"``, or the class."""
@@ -124,6 +126,20 @@ def require_application(genesis: Genesis) -> GenesisApplication:
         why = "only a network whose genesis names an application runs one"
         raise InvalidInput("this network has no application", why=why, code="no_application")
     return genesis.application
+
+
+def require_compiled_core(genesis: Genesis) -> None:
+    """Raise BadConfiguration ``needs_compiled_core`` if the reference core would run a network's application.
+
+    Call it before executing a block whose result is used before a quorum has certified it.
+    """
+    if genesis.application and not core.compiled:
+        raise BadConfiguration(
+            "this network's application needs the compiled core, and this is the reference core",
+            why="deep recursion could give another result here than on the other nodes",
+            hint=CORE_HINT,
+            code="needs_compiled_core",
+        )
 
 
 def _marker_of(directory: Path, code: ApplicationCode) -> Path:

@@ -12,7 +12,7 @@ import trio
 
 from p2pledger import core
 from p2pledger.engine.application import Application
-from p2pledger.engine.directory.applications import allow_installed
+from p2pledger.engine.directory.applications import allow_installed, require_compiled_core
 from p2pledger.engine.directory.config import (
     NEVER_VOTED_FILE,
     SNAPSHOTS_FOLDER,
@@ -115,6 +115,7 @@ async def _open_once(
     require_no_stop(config.directory)
     remove_abandoned_scratch(config.directory)
     genesis = load_genesis(config.directory)
+    require_compiled_core(genesis)
     allow_installed(config.directory, genesis)
     trusted_header = load_trusted_header(config.directory, genesis)
     keypair = _load_node_key(config, genesis)

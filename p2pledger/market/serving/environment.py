@@ -6,7 +6,9 @@ roots to compare them with. So old blocks replay in any environment, and only th
 
 from __future__ import annotations
 
+from p2pledger import core
 from p2pledger.engine.directory.application_libraries import LIBRARY_HINT, find_library_fault
+from p2pledger.engine.directory.applications import CORE_HINT
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.market.conditions.applications import (
@@ -47,6 +49,9 @@ def explain_other_result(state: Readable, genesis: Genesis, height: int) -> Node
     history = python_history(state, Chainspec.of(genesis), height - 1)
     pythons = next(line.versions for line in reversed(history) if line.height <= height)
     what, sync = f"block {height:,} gives another result here", "or begin at a later snapshot"
+    if not core.compiled:
+        why = "this is the reference core, on which an application's deep recursion can end at another depth"
+        return NodeStopped(what, why=why, hint=CORE_HINT, code="needs_compiled_core")
     if others := [each for each in pythons if each != PYTHON_VERSION]:
         why = f"the validators ran it in Python {' or '.join(pythons)}, and this is {PYTHON_VERSION}"
         hint = f"Execute that block in Python {others[0]}, {sync}"

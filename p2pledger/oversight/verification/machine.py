@@ -12,7 +12,7 @@ import tempfile
 import time
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine import system
@@ -20,6 +20,10 @@ from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
 from p2pledger.engine.server.hosting.open_files import NEEDED_FILES, open_file_limits
 from p2pledger.engine.server.loop.resources import processor_count
 from p2pledger.primitives.errors import InvalidInput
+
+_REFERENCE_CORE_ADVICE: Final = (
+    "nodes run far slower, and not at all with an application; install a C compiler and install p2pledger again"
+)
 
 
 def check_machine(directory: Path) -> list[dict[str, Any]]:
@@ -37,7 +41,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
         sys.version_info >= (3, 15),
         f"{platform.python_version()} on {platform.system()} {platform.machine()}",
     )
-    slow = "" if core.compiled else "nodes run, but far slower; install a C compiler and install p2pledger again"
+    slow = "" if core.compiled else _REFERENCE_CORE_ADVICE
     add("core", True, core.description(), slow)
     compiler = shutil.which(os.environ.get("CC", "gcc")) or shutil.which("cc")
     add("compiler", True, compiler or "none", "" if compiler or core.compiled else "needed to build the compiled core")

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from p2pledger import core
+from p2pledger.engine.directory.applications import require_compiled_core
 from p2pledger.engine.ledger.books import RowWritten
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
@@ -53,6 +54,7 @@ def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterat
 
 def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
     """Re-execute the blocks up to ``last``, at least those above ``after``. Raises DamagedStore or Pruned."""
+    require_compiled_core(past.genesis)
     spec, (base, parent, state) = Chainspec.of(past.genesis), past.replay_base(after)
     for height in range(base + 1, last + 1):
         block, batches = block_at(past, height)
