@@ -7,9 +7,8 @@ A table is a tree of ``Part``. It covers only as much of a schema as the gateway
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime
 from decimal import Decimal
 from math import inf
@@ -51,6 +50,15 @@ class Group:
     parts: tuple[Part, ...]
     is_choice: bool = False
     is_open: bool = False
+    by_name: dict[str, Part] = field(init=False, repr=False, compare=False)
+    positions: dict[str, int] = field(init=False, repr=False, compare=False)
+    required: frozenset[str] = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        required = () if self.is_choice else (part.name for part in self.parts if part.min_occurs)
+        object.__setattr__(self, "by_name", {part.name: part for part in self.parts})
+        object.__setattr__(self, "positions", {name: position for position, name in enumerate(self.by_name)})
+        object.__setattr__(self, "required", frozenset(required))
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +97,7 @@ AMOUNT: Final = Value("decimal", digits=18, decimals=5, has_currency=True)
 BIC: Final = Value(pattern="[A-Z0-9]{4}[A-Z]{2}[A-Z0-9]{2}([A-Z0-9]{3})?")
 ISIN: Final = Value(pattern="[A-Z]{2}[A-Z0-9]{9}[0-9]")
 _CURRENCY: Final = Value(pattern="[A-Z]{3}")
+_NO_ELEMENTS: Final = Group(())
 
 
 def text(max_length: int) -> Value:
@@ -137,44 +146,46 @@ def faults(element: Element, content: Value | Group | None, path: str, namespace
     """Yield each violation of a table, with the path of its element. ``namespace`` includes its braces."""
     if content is None:
         return
-    attributes = {name: value for name, value in element.attrib.items() if not name.startswith(_INSTANCE)}
+    attributes = {name: value for name, value in element.items() if not name.startswith(_INSTANCE)}
     if isinstance(content, Value):
         yield from _value_faults(path, element.text or "", content)
         if content.has_currency and "Ccy" not in attributes:
             yield f"{path}/@Ccy is missing"
         elif content.has_currency:
             yield from _value_faults(f"{path}@Ccy", attributes.pop("Ccy"), _CURRENCY)
-        content = Group(())
-    elif any((each or "").strip() for each in (element.text, *(child.tail for child in element))):
+        content = _NO_ELEMENTS
+    elif "".join([element.text or "", *[child.tail or "" for child in element]]).strip():
         yield f"{path} has text where elements belong"
     for name in attributes:
         yield f"{path} may not have the attribute {name[:60]}"
-    parts = {part.name: part for part in content.parts}
+    if content is _NO_ELEMENTS and not len(element):
+        return
+    parts, positions = content.by_name, content.positions
     names = [each.tag.removeprefix(namespace) if each.tag[0] == "{" else f"{{}}{each.tag}" for each in element]
-    counts, order, reached = Counter(names), list(parts), 0
-    for name, part in parts.items():
-        if counts[name] < part.min_occurs and not content.is_choice:
-            yield f"{path}/{name} is missing"
-        elif counts[name] > part.max_occurs:
-            yield f"{path}/{name} occurs {counts[name]} times, and may occur {part.max_occurs}"
-    if content.is_choice and len(counts) != 1:
+    present, reached = set(names), 0
+    if len(present) < len(names) or not content.required <= present:
+        for name, part in parts.items():
+            if name in content.required and name not in present:
+                yield f"{path}/{name} is missing"
+            elif (count := names.count(name)) > part.max_occurs:
+                yield f"{path}/{name} occurs {count} times, and may occur {part.max_occurs}"
+    if content.is_choice and len(present) != 1:
         yield f"{path} needs exactly one of {', '.join(parts)}"
     for name, child in zip(names, element, strict=True):
         if name not in parts:
             if not content.is_open:
                 yield f"{path}/{name[:100]} is not in the schema"
             continue
-        if order.index(name) < reached:
-            yield f"{path}/{name} must come before {order[reached]}"
-        reached = order.index(name)
+        if positions[name] < reached:
+            yield f"{path}/{name} must come before {[*parts][reached]}"
+        reached = positions[name]
         yield from faults(child, parts[name].content, f"{path}/{name}", namespace)
 
 
 def refusals(element: Element, group: Group, path: str = "") -> Iterator[Refusal]:
     """Yield the refused descendants of an element, which must have passed ``faults``."""
-    parts = {part.name: part for part in group.parts}
     for child in element:
-        part, value = parts[child.tag.rpartition("}")[2]], (child.text or "").strip()
+        part, value = group.by_name[child.tag.rpartition("}")[2]], (child.text or "").strip()
         if isinstance(part.content, Group):
             yield from refusals(child, part.content, f"{path}{part.name}/")
         elif part.use == "refused" and value not in part.accepted:
@@ -183,9 +194,8 @@ def refusals(element: Element, group: Group, path: str = "") -> Iterator[Refusal
 
 def descriptions(element: Element, group: Group, path: str = "") -> Iterator[str]:
     """Yield the paths of the descriptive descendants of an element, which must have passed ``faults``."""
-    parts = {part.name: part for part in group.parts}
     for child in element:
-        part = parts[child.tag.rpartition("}")[2]]
+        part = group.by_name[child.tag.rpartition("}")[2]]
         if isinstance(part.content, Group):
             yield from descriptions(child, part.content, f"{path}{part.name}/")
         elif part.use == "descriptive":

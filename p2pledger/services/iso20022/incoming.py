@@ -20,6 +20,7 @@ from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, MAX_MESSAGES
 from p2pledger.services.iso20022.elements import INCOMING
 from p2pledger.services.iso20022.grammar import Group, descriptions, refusals
 from p2pledger.services.iso20022.inbox import MAX_BYTES
+from p2pledger.services.iso20022.paths import Paths
 from p2pledger.services.iso20022.schemas import (
     document_in,
     faults_of,
@@ -152,7 +153,7 @@ class Envelope:
     @property
     def reference(self) -> str:
         """The sender's identifier of the message; empty without a header."""
-        return next((_text(header, "BizMsgIdr")[:35] for header in self.headers), "")
+        return next((Paths(header).text("BizMsgIdr")[:35] for header in self.headers), "")
 
     def check(self, schemas: Path | None = None, voted: Collection[Definition] = ()) -> None:
         """Raise Rejected if the message is a copy, contradicts its header, or breaks its schema in ``schemas``.
@@ -162,29 +163,14 @@ class Envelope:
         message = message_of(self.document)
         if objection := find_schema_objection(voted, message, schemas):
             raise Rejected(objection, code="OTHR")
-        for header in self.headers:
-            for mark in ((each.text or "").strip() for each in _all(header, "CpyDplct")):
+        for header in map(Paths, self.headers):
+            for mark in ((each.text or "").strip() for each in header.find("CpyDplct")):
                 if mark != "DUPL":
                     raise Rejected(f"it is a copy for information (CpyDplct {mark[:35]})", code="OTHR")
-            if (announced := _text(header, "MsgDefIdr")) not in ("", message):
+            if (announced := header.text("MsgDefIdr")) not in ("", message):
                 raise Rejected(f"the header's MsgDefIdr is {announced[:35]}, but it is {message}", code="OTHR")
         if schemas is not None:
             _require_valid(message, official_faults(self.document, schemas))
-
-
-def _all(element: Element, path: str) -> list[Element]:
-    """Return the elements at a path of names in any namespace. ``findall`` takes several times as long for that."""
-    found = [element]
-    for name in path.split("/"):
-        suffix = f"}}{name}"
-        if not (found := [x for each in found for x in each if x.tag.endswith(suffix) or x.tag == name]):
-            break
-    return found
-
-
-def _text(element: Element, *paths: str, under: str = "") -> str:
-    """Return the text of the first of these elements that is present."""
-    return next(((found.text or "").strip() for path in paths for found in _all(element, under + path)), "")
 
 
 def identity_of(document: Element) -> tuple[str, str]:
@@ -192,9 +178,10 @@ def identity_of(document: Element) -> tuple[str, str]:
 
     A cancellation has no TxId.
     """
-    account = _text(document, *_ACCOUNT, under="SctiesSttlmTxInstr/QtyAndAcctDtls/")
-    account = account or _text(document, *_ACCOUNT, under="SctiesTxCxlReq/")
-    return _text(document, "SctiesSttlmTxInstr/TxId")[:35], account[:140]
+    paths = Paths(document)
+    account = paths.text(*_ACCOUNT, under="SctiesSttlmTxInstr/QtyAndAcctDtls/")
+    account = account or paths.text(*_ACCOUNT, under="SctiesTxCxlReq/")
+    return paths.text("SctiesSttlmTxInstr/TxId")[:35], account[:140]
 
 
 def cancellation_in(body: bytes) -> Envelope | None:
@@ -210,16 +197,16 @@ def read_cancellation(document: Element) -> Cancellation:
     """Parse a sese.020. Raises Rejected if it breaks its schema or has a refused element."""
     root, under = _accepted(document), "AcctOwnrTxId/SctiesSttlmTxId/"
     _require_one_account(root, "", "SAFE")
-    quantity = _text(root, *_QUANTITY, under="TxDtls/SttlmQty/Qty/")
+    quantity = root.text(*_QUANTITY, under="TxDtls/SttlmQty/Qty/")
     return Cancellation(
         tx_id=_needed(root, "REFE", "TxId", under=under),
         account=_needed(root, "SAFE", *_ACCOUNT),
-        delivers=_text(root, "SctiesMvmntTp", under=under) == "DELI",
-        is_free=_text(root, "Pmt", under=under) == "FREE",
-        ledger_id=_text(root, "MktInfrstrctrTxId"),
-        isin=_text(root, "TxDtls/FinInstrmId/ISIN"),
+        delivers=root.text("SctiesMvmntTp", under=under) == "DELI",
+        is_free=root.text("Pmt", under=under) == "FREE",
+        ledger_id=root.text("MktInfrstrctrTxId"),
+        isin=root.text("TxDtls/FinInstrmId/ISIN"),
         quantity=Decimal(quantity) if quantity else None,
-        is_face_amount=bool(_all(root, "TxDtls/SttlmQty/Qty/FaceAmt")),
+        is_face_amount=bool(root.find("TxDtls/SttlmQty/Qty/FaceAmt")),
         other_security_ids=_other_ids(root, "TxDtls/"),
     )
 
@@ -231,7 +218,7 @@ def read_request(document: Element) -> Request:
     _require_one_account(root, "QtyAndAcctDtls/", "SAFE")
     _require_one_account(root, "RcvgSttlmPties/Pty1/" if request.delivers else "DlvrgSttlmPties/Pty1/", "ICAG")
     debtor = "CshPties/Dbtr/" if request.pays else "CshPties/Cdtr/"
-    if len({normalised(_text(root, *_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
+    if len({normalised(root.text(*_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
         raise Rejected(f"QtyAndAcctDtls/CshAcct and {debtor}CshAcct differ", code="CASH")
     return request
 
@@ -241,22 +228,22 @@ def without_effect(document: Element, *, has_place: bool = False) -> tuple[str, 
 
     ``has_place``: its place of trade was applied.
     """
-    root, [part] = document[0], INCOMING[family(message_of(document))].parts
+    root, [part] = Paths(document[0]), INCOMING[family(message_of(document))].parts
     assert isinstance(part.content, Group)
-    own = "Dlvrg" if _text(root, "SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI" else "Rcvg"
-    present = [f"{path} (the time)" for path in _TIMES if _all(root, path)]
-    present += [path for path in (f"{own}SttlmPties/Pty1",) if _all(root, path)]
-    described = (path for path in descriptions(root, part.content) if not (has_place and path == PLACE_OF_TRADE))
+    own = "Dlvrg" if root.text("SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI" else "Rcvg"
+    present = [f"{path} (the time)" for path in _TIMES if root.find(path)]
+    present += [path for path in (f"{own}SttlmPties/Pty1",) if root.find(path)]
+    described = (path for path in descriptions(document[0], part.content) if not (has_place and path == PLACE_OF_TRADE))
     return tuple(dict.fromkeys((*described, *present)))
 
 
-def _other_ids(root: Element, under: str = "") -> tuple[str, ...]:
-    found = _all(root, f"{under}FinInstrmId/OthrId")
-    return tuple(" ".join(filter(None, (_text(each, "Id"), _text(each, "Sfx")))) for each in found)
+def _other_ids(root: Paths, under: str = "") -> tuple[str, ...]:
+    found = map(Paths, root.find(f"{under}FinInstrmId/OthrId"))
+    return tuple(" ".join(filter(None, (each.text("Id"), each.text("Sfx")))) for each in found)
 
 
-def _require_one_account(root: Element, under: str, code: str) -> None:
-    if all(_all(root, under + each) for each in _ACCOUNT):
+def _require_one_account(root: Paths, under: str, code: str) -> None:
+    if all(root.find(under + each) for each in _ACCOUNT):
         raise Rejected(f"{under}SfkpgAcct and BlckChainAdrOrWllt exclude each other", code=code)
 
 
@@ -265,10 +252,10 @@ def entered_request(body: bytes) -> Request:
 
     It is not validated again, since releases validate differently.
     """
-    return _request(Envelope.open(body).document[0])
+    return _request(Paths(Envelope.open(body).document[0]))
 
 
-def _accepted(document: Element) -> Element:
+def _accepted(document: Element) -> Paths:
     """Return the root of a message that is valid and has no refused element."""
     message = message_of(document)
     if message not in READ:
@@ -281,7 +268,7 @@ def _accepted(document: Element) -> Element:
         raise Rejected(
             f"the ledger cannot honour {', '.join(each.element for each in found)}", why=why, code=found[0].code
         )
-    return document[0]
+    return Paths(document[0])
 
 
 def _require_valid(message: str, faults: Iterable[str]) -> None:
@@ -291,77 +278,77 @@ def _require_valid(message: str, faults: Iterable[str]) -> None:
         raise Rejected(f"it does not conform to the schema of {message}", why=why, code="OTHR")
 
 
-def _request(root: Element) -> Request:
-    delivers = _text(root, "SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI"
+def _request(root: Paths) -> Request:
+    delivers = root.text("SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI"
     own, other = ("DlvrgSttlmPties/", "RcvgSttlmPties/") if delivers else ("RcvgSttlmPties/", "DlvrgSttlmPties/")
-    amounts, is_free = _all(root, "SttlmAmt/Amt"), _text(root, "SttlmTpAndAddtlParams/Pmt") == "FREE"
-    amount = Decimal(_text(root, "SttlmAmt/Amt") or 0) or None
+    amounts, is_free = root.find("SttlmAmt/Amt"), root.text("SttlmTpAndAddtlParams/Pmt") == "FREE"
+    amount = Decimal(root.text("SttlmAmt/Amt") or 0) or None
     if (amount is not None) if is_free else not amounts:
         raise Rejected("SttlmAmt is required if Pmt is APMT, and must be absent or 0 otherwise", code="DMON")
-    pays = amount is not None and _text(root, "SttlmAmt/CdtDbtInd") == "DBIT"
+    pays = amount is not None and root.text("SttlmAmt/CdtDbtInd") == "DBIT"
     settle_day = _day(root, "TradDtls/SttlmDt/Dt/", "DDAT")
-    if _all(root, "SttlmAmt/ValDt") and _day(root, "SttlmAmt/ValDt/", "DDAT") != settle_day:
+    if root.find("SttlmAmt/ValDt") and _day(root, "SttlmAmt/ValDt/", "DDAT") != settle_day:
         raise Rejected("SttlmAmt/ValDt is not the settlement date", why="both legs settle together", code="DDAT")
     own_cash, other_cash = ("CshPties/Dbtr/", "CshPties/Cdtr/") if pays else ("CshPties/Cdtr/", "CshPties/Dbtr/")
     other_ids = _other_ids(root)
     places = (
-        _text(root, *_PARTY, under=f"{own}Dpstry/"),
-        _text(root, *_PLACE, under="QtyAndAcctDtls/SfkpgPlc/SfkpgPlcFrmt/"),
+        root.text(*_PARTY, under=f"{own}Dpstry/"),
+        root.text(*_PLACE, under="QtyAndAcctDtls/SfkpgPlc/SfkpgPlcFrmt/"),
     )
-    transaction_type = _text(root, "SttlmParams/SctiesTxTp/Cd")
+    transaction_type = root.text("SttlmParams/SctiesTxTp/Cd")
     return Request(
         tx_id=_needed(root, "REFE", "TxId"),
-        common_id=_text(root, "SttlmTpAndAddtlParams/CmonId"),
+        common_id=root.text("SttlmTpAndAddtlParams/CmonId"),
         account=_needed(root, "SAFE", *_ACCOUNT, under="QtyAndAcctDtls/"),
-        cash_account=_text(root, *_CASH, under="QtyAndAcctDtls/") or _text(root, *_CASH, *_PARTY, under=own_cash),
+        cash_account=root.text(*_CASH, under="QtyAndAcctDtls/") or root.text(*_CASH, *_PARTY, under=own_cash),
         counterparty=_needed(root, "ICAG", *_ACCOUNT, *_PARTY, under=f"{other}Pty1/"),
-        counterparty_cash_account=_text(root, *_CASH, *_PARTY, under=other_cash),
-        depository=_text(root, *_PARTY, under=f"{other}Dpstry/"),
+        counterparty_cash_account=root.text(*_CASH, *_PARTY, under=other_cash),
+        depository=root.text(*_PARTY, under=f"{other}Dpstry/"),
         delivers=delivers,
         pays=pays,
-        isin=_text(root, "FinInstrmId/ISIN") if other_ids else _needed(root, "DSEC", "FinInstrmId/ISIN"),
+        isin=root.text("FinInstrmId/ISIN") if other_ids else _needed(root, "DSEC", "FinInstrmId/ISIN"),
         quantity=Decimal(_needed(root, "DQUA", *_QUANTITY, under="QtyAndAcctDtls/SttlmQty/Qty/")),
-        is_face_amount=bool(_all(root, "QtyAndAcctDtls/SttlmQty/Qty/FaceAmt")),
+        is_face_amount=bool(root.find("QtyAndAcctDtls/SttlmQty/Qty/FaceAmt")),
         amount=amount,
         currency=amounts[0].attrib["Ccy"] if amount else "",
         trade_day=_day(root, "TradDtls/TradDt/Dt/", "DTRD"),
         settle_day=settle_day,
-        on_hold=_text(root, "SttlmParams/HldInd/Ind") in _TRUE,
-        allows_parts={"PART": True, "NPAR": False}.get(_text(root, "SttlmParams/PrtlSttlmInd")),
+        on_hold=root.text("SttlmParams/HldInd/Ind") in _TRUE,
+        allows_parts={"PART": True, "NPAR": False}.get(root.text("SttlmParams/PrtlSttlmInd")),
         transaction_type="BYIY" if transaction_type == "BIYI" else transaction_type,  # Renamed in version 9.
         other_depositories=tuple(filter(None, places)),
         other_security_ids=other_ids,
-        gross_only=next((path for path, values in _GROSS.items() if _text(root, f"SttlmParams/{path}") in values), ""),
+        gross_only=next((path for path, values in _GROSS.items() if root.text(f"SttlmParams/{path}") in values), ""),
         aliases=tuple(
-            (_text(party, *_PARTY), _text(party, "Id/PrtryId/Issr"), _text(party, "LEI"))
+            (party.text(*_PARTY), party.text("Id/PrtryId/Issr"), party.text("LEI"))
             for path in (f"{other}Pty1", "CshPties/Dbtr", "CshPties/Cdtr")
-            for party in _all(root, path)
-            if not _text(party, *_ACCOUNT, *_CASH)
+            for party in map(Paths, root.find(path))
+            if not party.text(*_ACCOUNT, *_CASH)
         ),
         proprietary_type=tuple(
             (path, text)
             for path in ("Id", "Issr", "SchmeNm")
-            if (text := _text(root, f"SttlmParams/SctiesTxTp/Prtry/{path}"))
+            if (text := root.text(f"SttlmParams/SctiesTxTp/Prtry/{path}"))
         ),
-        times=tuple((path, text, code) for path, code in _TIMES.items() if (text := _text(root, path))),
+        times=tuple((path, text, code) for path, code in _TIMES.items() if (text := root.text(path))),
         place_of_trade=_place_of_trade(root),
     )
 
 
-def _place_of_trade(root: Element) -> tuple[str, ...]:
+def _place_of_trade(root: Paths) -> tuple[str, ...]:
     under = f"{PLACE_OF_TRADE}/"
-    market = _text(root, "MktTpAndId/Id/MktIdrCd", "MktTpAndId/Id/Desc", under=under)
-    is_otc = _text(root, "MktTpAndId/Tp/Cd", under=under) == "OTCO"
-    return tuple(filter(None, (market, _text(root, "LEI", under=under), "OTC" * is_otc)))
+    market = root.text("MktTpAndId/Id/MktIdrCd", "MktTpAndId/Id/Desc", under=under)
+    is_otc = root.text("MktTpAndId/Tp/Cd", under=under) == "OTCO"
+    return tuple(filter(None, (market, root.text("LEI", under=under), "OTC" * is_otc)))
 
 
-def _needed(root: Element, code: str, *paths: str, under: str = "") -> str:
-    if text := _text(root, *paths, under=under):
+def _needed(root: Paths, code: str, *paths: str, under: str = "") -> str:
+    if text := root.text(*paths, under=under):
         return text
     raise Rejected(f"the ledger needs {under}{' or '.join(paths)}", code=code)
 
 
-def _day(root: Element, under: str, code: str) -> int:
+def _day(root: Paths, under: str, code: str) -> int:
     text = _needed(root, code, "Dt", "DtTm", under=under)[:10]
     try:
         return day_of_text(text)

@@ -37,6 +37,7 @@ MAX_NAME_LENGTH: Final = 256
 _NOT_CHARSETS: Final = ("idna", "punycode", "unicode-escape", "raw-unicode-escape")
 """Python's codecs that are not character sets. The first two take quadratic time."""
 _URN: Final = "urn:iso:std:iso:20022:tech:xsd:"
+_DOCUMENT: Final = re.compile(rf"\{{{_URN}([a-z]{{4}}\.[0-9]{{3}}\.[0-9]{{3}}\.[0-9]{{2}})\}}Document")
 _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 
 
@@ -85,12 +86,12 @@ def document_in(root: Element) -> Element:
     if len(documents) > 1:
         what, hint = f"it holds {len(documents)} messages", "In a bulk file, each header must come before its message"
         raise InvalidInput(what, hint=hint, code="bad_message")
-    return (*documents, *root.findall(".//{*}Document"), root)[0]
+    return documents[0] if documents else next(root.iterfind(".//{*}Document"), root)
 
 
 def message_of(document: Element) -> str:
     """Return the identifier of a Document's message, such as ``sese.023.001.11``; empty for any other element."""
-    found = re.fullmatch(rf"\{{{_URN}([a-z]{{4}}\.[0-9]{{3}}\.[0-9]{{3}}\.[0-9]{{2}})\}}Document", document.tag)
+    found = _DOCUMENT.fullmatch(document.tag)
     return found[1] if found else ""
 
 
@@ -113,8 +114,10 @@ def check_element(name: str, attributes: Mapping[str, str], depth: int) -> None:
     """Raise InvalidInput ``bad_message`` if a start tag exceeds the limits."""
     if depth > MAX_DEPTH:
         raise InvalidInput(f"it is nested more than {MAX_DEPTH} levels deep", code="bad_message")
-    namespaces = [value for key, value in attributes.items() if key.partition(":")[0] == "xmlns"]
-    if max(map(len, (name, *attributes, *namespaces))) > MAX_NAME_LENGTH:
+    if attributes:
+        namespaces = [value for key, value in attributes.items() if key.partition(":")[0] == "xmlns"]
+        name = max(name, *attributes, *namespaces, key=len)
+    if len(name) > MAX_NAME_LENGTH:
         raise InvalidInput(f"a name or namespace has more than {MAX_NAME_LENGTH} characters", code="bad_message")
 
 
