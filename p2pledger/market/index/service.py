@@ -68,6 +68,8 @@ _MAX_LAG_S: Final = 3.5
 _SAMPLE_INTERVAL_S: Final = 0.5
 _STREAM_KINDS: Final = ("events", "explained_events", "executions")
 _PUBLIC_KINDS: Final = ("index_status", "reach", "outcomes", "moment")
+_POINT_KINDS: Final = ("holdings", "party")
+"""The state queries that read the rows of one account. They cost less than handing them to a worker."""
 _TIMEOUT_S: Final = 5.0
 """The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
 _SHORT_TIMEOUT_S: Final = 1.0
@@ -146,7 +148,8 @@ class Service:
             await trio.sleep(_SAMPLE_INTERVAL_S)
 
     def _needed_height(self) -> int:
-        recent = [height for at_s, height in self._samples if trio.current_time() - at_s <= _MAX_LAG_S]
+        since_s = trio.current_time() - _MAX_LAG_S
+        recent = [height for at_s, height in self._samples if at_s >= since_s]
         return min(recent) if recent else self._finals.newest_height()
 
     def _is_validator(self, key: bytes) -> bool:
@@ -311,10 +314,14 @@ class Service:
 
     async def _moment(self, reader: Identity, fields: Fields) -> Moment:
         kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
-        register, final = fields.binary("register", most=4), self._finals.newest_durable_height()
+        register = fields.binary("register", most=4)
         if kind not in ("height", "time", "day"):
             raise PeerFault(f"a point in history must be a height, a time or a day, not {kind!r}", code="malformed")
-        await self._reach(number if kind == "height" else final)
+        if kind == "height" and number <= self._index.height:
+            final = number  # The node's own height would change nothing, and takes a read of its record log.
+        else:
+            final = self._finals.newest_durable_height()
+            await self._reach(number if kind == "height" else final)
         try:
             return self._past.moment(kind, number, register, final=final)
         except NotKept as error:
@@ -339,13 +346,16 @@ class Service:
         def answer() -> Answer:
             return answer_or_fail(query, lambda: self._answer_at(height, query, reader))
 
-        found = await trio.to_thread.run_sync(answer, limiter=self._workers_for(reader))
+        if kind in _POINT_KINDS:
+            found = answer()
+        else:
+            found = await trio.to_thread.run_sync(answer, limiter=self._workers_for(reader))
         if found.code:
             raise _NoAnswer(found.code, str(found.result[0]))
         return found.result
 
     def _answer_at(self, height: int, query: Query, reader: Identity) -> Answer:
-        """Answer a query about a past state. It runs in a thread, since it may read the whole state."""
+        """Answer a query about a past state. Unless it is one of ``_POINT_KINDS``, it runs in a thread."""
         past, key, session = self._past, reader.node_key, reader.name
         try:
             past.block_context(height)
