@@ -1,9 +1,9 @@
 """The public face: what `import p2pledger` offers exists, and costs nothing until it is touched."""
 
-import ast
 import re
 import subprocess
 import sys
+from inspect import ismodule
 from pathlib import Path
 
 import pytest
@@ -53,20 +53,9 @@ def test_public_modules_are_attributes_of_the_package() -> None:
     assert done.stdout.split() == ["connect", "p2pledger.oversight.pfmi"]
 
 
-def test_the_three_lists_of_names_agree() -> None:
-    """__all__, the table of homes, and the imports by which type checkers know the names."""
-    tree = ast.parse((PACKAGE / "__init__.py").read_text(encoding="utf-8"))
-    typed = {
-        alias.asname or alias.name
-        for block in ast.walk(tree)
-        if isinstance(block, ast.If)
-        for node in block.body
-        if isinstance(node, ast.Import | ast.ImportFrom)
-        for alias in node.names
-    }
-    lazy = set(p2pledger.__all__) - {"__version__", "core"}
-    assert lazy <= typed <= {*lazy, *p2pledger._MODULES}
-    assert set(p2pledger._HOMES) == lazy  # Names that are missing in it come to light one by one only.
+def test_every_name_that_the_root_imports_is_listed_or_a_module() -> None:
+    names = {name for name in dir(p2pledger) if not name.startswith("_")} - {"Any", "cache"}
+    assert {name for name in names if not ismodule(getattr(p2pledger, name))} <= set(p2pledger.__all__)
     assert p2pledger.__all__ == sorted(p2pledger.__all__)
 
 

@@ -33,8 +33,8 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFaul
 from p2pledger.primitives.key_rings import by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key, genesis_account_id, match_known_name, suggest_account
-from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
+lazy from p2pledger.primitives.notation.values import Names
 
 DEPOSITORIES: Final = ("CCDC", "CSDC")
 BANK: Final = "ICBC"

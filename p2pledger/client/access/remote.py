@@ -17,13 +17,10 @@ from p2pledger.client.access.added_nodes import added_nodes
 from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import STATE_FILE, ClusterState, NodeState, describe_node_faults, is_institution
-from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.access.rotated_keys import follow_rotations, spare_keys
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.features.wallets import Wallet
 from p2pledger.client.api.preparing.names import all_decimals
 from p2pledger.client.api.preparing.references import TYPED_ARGUMENTS, names_with_accounts
-from p2pledger.client.api.sending.signing import policy_keys
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.directory.trusted_header import load_trusted_header
 from p2pledger.engine.network.transport.opening import CannotConnect
@@ -33,7 +30,10 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedge
 from p2pledger.primitives.key_rings import public_keys_by_name
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
-from p2pledger.primitives.notation.values import Names
+lazy from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
+lazy from p2pledger.client.api.features.wallets import Wallet
+lazy from p2pledger.client.api.sending.signing import policy_keys
+lazy from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
     from p2pledger.client.access.institution import Institution

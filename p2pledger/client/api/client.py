@@ -33,33 +33,34 @@ Under engines with slow finality, ``follow`` reports progress:
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING
 
-import p2pledger.client.api.reading  # Evaluating an annotation then imports its module.
 from p2pledger.client.api.sending.deliveries import ReliableSubmitter
 from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.schema.field_types import Reference
-
-if TYPE_CHECKING:  # The index and its responses are imported by the methods that need them.
-    import p2pledger.client.api.reading.index
-    import p2pledger.primitives.responses.executions
-    import p2pledger.primitives.responses.views
+lazy from p2pledger.client.api.reading.index import Earlier, open_historical
+lazy from p2pledger.client.api.reading.retired import (
+    fetch_record_proof,
+    fetch_retired_view,
+    fetch_settled_movements,
+    open_history,
+)
+lazy from p2pledger.primitives.responses.executions import BookBars, BookTrades
+lazy from p2pledger.primitives.responses.history import INDEX_FALLBACK_CODES
+lazy from p2pledger.primitives.responses.views import Settled
 
 
 class Client(ReliableSubmitter):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
-    def at(self, at: str | int) -> AbstractAsyncContextManager[p2pledger.client.api.reading.index.Earlier]:
+    def at(self, at: str | int) -> AbstractAsyncContextManager[Earlier]:
         """Query an earlier state: ``async with client.at("2026-03-02") as past``.
 
         ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
         ``no_index`` if no node has an index.
         """
-        from p2pledger.client.api.reading.index import open_historical
-
         return open_historical(self, at)
 
     async def view[T](self, kind: type[T], name: str, *arguments: Value) -> Viewed[T]:
@@ -70,43 +71,29 @@ class Client(ReliableSubmitter):
         try:
             return await super().view(kind, name, *arguments)
         except RequestFailed as error:
-            from p2pledger.primitives.responses.history import INDEX_FALLBACK_CODES
-
             if error.code not in INDEX_FALLBACK_CODES:
                 raise
             refusal = error
-        from p2pledger.client.api.reading.retired import fetch_retired_view
-
         return await fetch_retired_view(self, refusal, kind, name, arguments)
 
     @checks_arguments
-    async def book_trades(
-        self, book: Reference, *, limit: int = 100, after: bytes = b""
-    ) -> Viewed[p2pledger.primitives.responses.executions.BookTrades]:
+    async def book_trades(self, book: Reference, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
-        from p2pledger.client.api.reading.retired import open_history
-
         async with open_history(self, await self.final_height()) as past:
             return await past.book_trades(book, limit=limit, after=after)
 
     @checks_arguments
-    async def book_bars(
-        self, book: Reference, *, interval_s: int = 0, limit: int = 100
-    ) -> Viewed[p2pledger.primitives.responses.executions.BookBars]:
+    async def book_bars(self, book: Reference, *, interval_s: int = 0, limit: int = 100) -> Viewed[BookBars]:
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
-        from p2pledger.client.api.reading.retired import open_history
-
         async with open_history(self, await self.final_height()) as past:
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
     @checks_arguments
-    async def settled(self, height: int, *, skip: int = 0) -> Viewed[p2pledger.primitives.responses.views.Settled]:
+    async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
         """Return a page of up to 1,000 movements by instructions, escrows, payments and crossings in a block.
 
         If some of them may have retired, an index answers. Without one, raises RequestFailed ``retired``.
         """
-        from p2pledger.client.api.reading.retired import fetch_settled_movements
-
         return await fetch_settled_movements(self, await super().settled(height, skip=skip), skip)
 
     @checks_arguments
@@ -115,6 +102,4 @@ class Client(ReliableSubmitter):
 
         Raises RequestFailed ``unknown_record``, ``not_entitled``, ``no_index``, ``index_behind`` or ``wrong_engine``.
         """
-        from p2pledger.client.api.reading.retired import fetch_record_proof
-
         return await fetch_record_proof(self, identifier)

@@ -13,11 +13,11 @@ from typing import Any, cast
 
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.labels import MAX_LABELS, Labels, assets_in
-from p2pledger.primitives.responses.views import ShortLine
 from p2pledger.primitives.schema.fields import Account, AssetName, Field
 from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row
+lazy from p2pledger.primitives.notation.values import Names
+lazy from p2pledger.primitives.responses.views import ShortLine
 
 
 async def fetch_labels(client: Queries, identifiers: Iterable[bytes]) -> dict[bytes, str]:

@@ -6,14 +6,15 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.application_reads import (
+from p2pledger.primitives.schema.field_types import Digest
+lazy from p2pledger.primitives.responses.application_reads import (
     SIMULATION_VIEW,
     CallValues,
     EventSelection,
     SimulatedCalls,
     query_view,
 )
-from p2pledger.primitives.responses.applications import (
+lazy from p2pledger.primitives.responses.applications import (
     ApplicationInfo,
     ApplicationStatus,
     CallValue,
@@ -21,7 +22,6 @@ from p2pledger.primitives.responses.applications import (
     QueryValue,
     WaitingCallPage,
 )
-from p2pledger.primitives.schema.field_types import Digest
 
 
 class ApplicationViews(Views):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.ballots import Ballots, HoldersVote, Votes
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+lazy from p2pledger.primitives.responses.ballots import Ballots, HoldersVote, Votes
 
 
 class BallotViews(Views):

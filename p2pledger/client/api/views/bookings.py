@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.bookings import BookedTradeLists, BookingWarnings, FirmTrades, UnpairedBookings
 from p2pledger.primitives.schema.field_types import Account, Day
+lazy from p2pledger.primitives.responses.bookings import BookedTradeLists, BookingWarnings, FirmTrades, UnpairedBookings
 
 
 class BookingViews(Views):

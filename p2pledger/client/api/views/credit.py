@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.responses.credit import MAX_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.schema.field_types import Account, AssetName
+lazy from p2pledger.primitives.responses.credit import MAX_CHECKS, ChecksAnswer, Limits
 
 
 class CreditViews(Views):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.face_values import FaceValueList
 from p2pledger.primitives.schema.field_types import AssetName
+lazy from p2pledger.primitives.responses.face_values import FaceValueList
 
 
 class FaceValueViews(Views):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.chain.capacity import Capacity
-from p2pledger.primitives.responses.evidence import EvidenceList
-from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
+lazy from p2pledger.primitives.responses.evidence import EvidenceList
+lazy from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
 
 
 class GovernanceViews(Views):

@@ -10,8 +10,9 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.responses.netting import Losses
-from p2pledger.primitives.responses.pages import (
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+lazy from p2pledger.primitives.responses.netting import Losses
+lazy from p2pledger.primitives.responses.pages import (
     ActionsPage,
     BeneficiariesPage,
     BreaksPage,
@@ -23,7 +24,7 @@ from p2pledger.primitives.responses.pages import (
     TasksPage,
     merge_pages,
 )
-from p2pledger.primitives.responses.views import (
+lazy from p2pledger.primitives.responses.views import (
     Actions,
     Beneficiaries,
     Breaks,
@@ -33,7 +34,6 @@ from p2pledger.primitives.responses.views import (
     Positions,
     Tasks,
 )
-from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 
 _TRUNCATED_VIEWS: Final = ("actions", "breaks", "contracts", "income")
 """The views that cut their list off after ``_TRUNCATION_LIMIT`` lines, instead of refusing a long one."""

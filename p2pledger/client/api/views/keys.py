@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.keys import AccountKeys, DraftLine, DraftList, Recovery
 from p2pledger.primitives.schema.field_types import Account, Digest
+lazy from p2pledger.primitives.responses.keys import AccountKeys, DraftLine, DraftList, Recovery
 
 
 class KeyViews(Views):

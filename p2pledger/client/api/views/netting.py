@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, NettingMarket
+lazy from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, NettingMarket
 
 
 class NettingViews(Views):

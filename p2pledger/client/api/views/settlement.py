@@ -6,13 +6,14 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.charges import InstructionCharges
-from p2pledger.primitives.responses.escrow import HashLock
-from p2pledger.primitives.responses.fails import FailRules, Penalties, PenaltyDetails
-from p2pledger.primitives.responses.faults import ParkedTasks
-from p2pledger.primitives.responses.matching import InstructionTerms, PlaceOfTrade, SideAnswers, TradeBreaks
-from p2pledger.primitives.responses.obligations import Obligations
-from p2pledger.primitives.responses.views import (
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+lazy from p2pledger.primitives.responses.charges import InstructionCharges
+lazy from p2pledger.primitives.responses.escrow import HashLock
+lazy from p2pledger.primitives.responses.fails import FailRules, Penalties, PenaltyDetails
+lazy from p2pledger.primitives.responses.faults import ParkedTasks
+lazy from p2pledger.primitives.responses.matching import InstructionTerms, PlaceOfTrade, SideAnswers, TradeBreaks
+lazy from p2pledger.primitives.responses.obligations import Obligations
+lazy from p2pledger.primitives.responses.views import (
     Decision,
     Forecast,
     InstructionList,
@@ -26,7 +27,6 @@ from p2pledger.primitives.responses.views import (
     Shortages,
     VenueReport,
 )
-from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 
 
 class SettlementViews(Views):

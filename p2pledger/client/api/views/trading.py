@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
 from p2pledger.engine.rpc.arguments import checks_arguments
-from p2pledger.primitives.responses.trading import (
+from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
+lazy from p2pledger.primitives.responses.trading import (
     BookDepth,
     BookList,
     Traders,
@@ -14,7 +15,6 @@ from p2pledger.primitives.responses.trading import (
     TradingOrders,
     VenueStanding,
 )
-from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 
 
 class TradingViews(Views):
