@@ -56,20 +56,14 @@ from p2pledger.engine.directory.applications import (
 from p2pledger.engine.directory.applications import require_application as require_genesis_application
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import APPLICATION_ITEM
-from p2pledger.lab.determinism import InvariantBroken, Twin
 from p2pledger.lab.sandbox_calendars import with_register_calendar
 from p2pledger.market.conditions.applications import require_application, schedule_upgrade
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
-from p2pledger.market.features.applications.invariants import broken_invariants
-from p2pledger.market.features.applications.table_checks import unreadable_rows
 from p2pledger.market.holdings import queries
-from p2pledger.market.overview.amendments import PRESENT_TERMS
-from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.rule import Refused as RuleRefused
-from p2pledger.market.serving.call_simulation import simulate_calls
 from p2pledger.oversight.verification.offline_chain import BlockResult, Chain, FullBlock
 from p2pledger.primitives.applications.calls import Call
 from p2pledger.primitives.applications.interface import Application
@@ -87,7 +81,6 @@ from p2pledger.primitives.market.changes import UpgradeApplication
 from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import account_of_key, asset_id
-from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, operation_kind
 from p2pledger.primitives.policies import Policy
@@ -95,6 +88,13 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.application_reads import query_view
 from p2pledger.primitives.schema.amendments import encode_terms, with_guard
 from p2pledger.primitives.schema.schemas import Operation
+lazy from p2pledger.lab.determinism import InvariantBroken, Twin
+lazy from p2pledger.market.features.applications.invariants import broken_invariants
+lazy from p2pledger.market.features.applications.table_checks import unreadable_rows
+lazy from p2pledger.market.overview.amendments import PRESENT_TERMS
+lazy from p2pledger.market.overview.views import response_of
+lazy from p2pledger.market.serving.call_simulation import simulate_calls
+lazy from p2pledger.primitives.notation.amendments import parse_amendment, parse_key
 
 if TYPE_CHECKING:
     from p2pledger.client.api.ledger_base import FieldInput

@@ -32,7 +32,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import NO_TASKS_RUN, Fault, ScheduledTasksResult
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
+from p2pledger.market.catalogue import CATALOGUE, HANDLERS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue, require_action
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.reorganisations import (
@@ -51,14 +51,10 @@ from p2pledger.market.features.corporate_actions.record_dates import (
 )
 from p2pledger.market.features.faults.parties import parties_of
 from p2pledger.market.features.governance import progress
-from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.repo.income import owed_action
-from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
 from p2pledger.market.features.settlement.legacy.reindexing import schedule_reindexing
 from p2pledger.market.features.settlement.legacy.unmatched_review import schedule_review
-from p2pledger.market.features.settlement.market_claims import claims_of
 from p2pledger.market.features.settlement.matching.rekeying import begin_matching_upgrade, begin_terms_upgrade
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
@@ -70,25 +66,31 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.steps import WAKE_UP_STEPS_PER_MS
 from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
+lazy from p2pledger.market.features.obligations.collection import claimed_action
+lazy from p2pledger.market.features.repo.income import owed_action
+lazy from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
+lazy from p2pledger.market.features.settlement.market_claims import claims_of
 
 _MAX_FAULTS: Final = 16
 """A block runs at most this many tasks that fault.
 
 Their real cost is unknown, so each is charged an equal share of the block's budget.
 """
-_EARLIER_WORK: Final = OPEN_TASKS | {
-    DueKind.RECORD_DATE,
-    DueKind.RECORD_HOLDERS,
-    DueKind.REORGANISE,
-    DueKind.COUNT_HOLDERS,
-    DueKind.MERGE_HOLDER,
-    DueKind.CERTIFY_HOLDERS,
-    DueKind.OFFERING,
-    DueKind.SALE,
-}
+_EARLIER_WORK: Final = frozenset(
+    {
+        DueKind.RECORD_DATE,
+        DueKind.RECORD_HOLDERS,
+        DueKind.REORGANISE,
+        DueKind.COUNT_HOLDERS,
+        DueKind.MERGE_HOLDER,
+        DueKind.CERTIFY_HOLDERS,
+        DueKind.OFFERING,
+        DueKind.SALE,
+    }
+)
 """The kinds of task that still run while an asset's register is closed and waits for its reorganisation.
 
-The reorganisation may depend on these tasks, and none of them starts a delivery.
+The reorganisation may depend on these tasks, and none of them starts a delivery. Those of a stop run too.
 """
 _RELEASING: Final = frozenset({DueKind.REORGANISE, DueKind.PAY_HOLDERS, DueKind.RECORD_DATE})
 """The kinds of task whose completion may unblock a record date that was waiting to be processed."""
@@ -214,7 +216,7 @@ def _run_in_stop(branch: core.Branch, block: BlockContext, run: _Run, *, is_resu
         if item.time_ms > block.time_ms:
             break
         branch.delete(Table.DUE, page[0][0])
-        if item.kind in OPEN_TASKS or _is_converting(Books(branch), block, item):
+        if item.kind in CATALOGUE.open_tasks or _is_converting(Books(branch), block, item):
             spent += run.task(item)
             spent += run.end_released_dates(item)
         else:
@@ -246,7 +248,7 @@ def awaited_register(before: Books, books: Books, block: BlockContext, item: Due
     closed.sort()
     if asset := converting_among(before, closed, item.reference if item.kind is DueKind.REORGANISE else b""):
         return asset
-    if item.kind in _EARLIER_WORK or books.is_closing_cycle:
+    if item.kind in _EARLIER_WORK or item.kind in CATALOGUE.open_tasks or books.is_closing_cycle:
         return None
     return closed_before(before, closed, _first_due_ms(before, block, item)) or None
 

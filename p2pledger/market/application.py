@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.catalogue import FEATURES, load_market
 from p2pledger.market.conditions.wake_up_queue import next_wake_up_ms
 from p2pledger.market.execution.divergence import explain_divergence
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -146,3 +146,5 @@ class _Market:
 
 
 MARKET: Final[Application[Reader]] = _Market()
+
+load_market()  # A late import could stall a view, or mix in the files of an upgrade.

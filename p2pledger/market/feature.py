@@ -6,10 +6,12 @@ feature has to decide what it adds to each report. docs/internals/adding-a-featu
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from enum import Enum, auto
-from types import MappingProxyType
+from functools import cached_property
+from itertools import chain
+from operator import attrgetter
 from typing import Any, Final, Literal, Protocol
 
 from p2pledger.engine.ledger.books import Books, Readable, Row
@@ -21,7 +23,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
-from p2pledger.market.reading.indexes import Index, by_table
+from p2pledger.market.reading.indexes import Index, IndexesByTable, by_table
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext, Rule
 from p2pledger.primitives.chain.versions import Gate
@@ -378,23 +380,69 @@ class Feature:
     explorer: Explorer | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A feature's place in the catalogue.
+
+    ``declare``  imports the feature and returns its declaration. A few features act on all others: a regulatory order
+                 reaches any encumbrance, and a draft holds any operation. These may store the catalogue, but must not
+                 read it yet
+    ``indexed``  the tables of its ``indexes``. Every block looks for changes in them, also if the feature is not loaded
+    """
+
+    declare: Callable[[Catalogue], Feature]
+    indexed: tuple[Table, ...] = ()
+
+
 class Catalogue:
     """All features of a market, and the tables that are built from their declarations.
 
-    A few features act on all others: a regulatory order reaches any encumbrance, and a draft holds any operation. Each
-    of these is a function that gets the catalogue and returns its declaration. The function may store the catalogue but
-    must not read it yet, because it is complete only when this constructor returns.
+    A feature is loaded when it is first needed. The search for a rule or a handler stops at the feature that has it,
+    and a table's indexes load only their own features. Everything else loads them all.
     """
 
-    def __init__(self, *features: Feature | Callable[[Catalogue], Feature]) -> None:
-        self.features: tuple[Feature, ...] = tuple(each(self) if callable(each) else each for each in features)
-        self.rules = MappingProxyType({kind: rule for each in self.features for kind, rule in each.rules.items()})
-        self.encumbrancers = _joined(each.encumbrancers for each in self.features)
-        self.retentions = _joined(each.retention for each in self.features)
-        self.reorganisation = _joined(each.reorganisation for each in self.features)
-        indexes = _joined(each.indexes for each in self.features)
-        self.indexes = by_table(indexes)
-        self.asset_indexes = tuple(each for each in indexes if each.followed is not None)
+    def __init__(self, *entries: Entry) -> None:
+        self._entries, self._declared = entries, dict[int, Feature]()
+        self.rules: Mapping[type[Operation], Rule[Any]] = _MergedTable(self, attrgetter("rules"))
+        self.handlers: Mapping[DueKind, Handler] = _MergedTable(self, attrgetter("scheduled_tasks"))
+        self.indexes: IndexesByTable = _IndexTable(entries, self._load_feature)
+
+    def _load_feature(self, number: int) -> Feature:
+        if number not in self._declared:
+            entry = self._entries[number]
+            feature = entry.declare(self)
+            assert {each.row.table for each in feature.indexes} == set(entry.indexed), f"see {feature.name}'s entry"
+            self._declared.setdefault(number, feature)  # Of two threads, the first one wins.
+        return self._declared[number]
+
+    def __iter__(self) -> Iterator[Feature]:
+        return map(self._load_feature, range(len(self._entries)))
+
+    @cached_property
+    def encumbrancers(self) -> tuple[Encumbrancer, ...]:
+        """All kinds of object that can encumber units, such as escrows and offers. Several may share a bucket."""
+        return _joined(each.encumbrancers for each in self)
+
+    @cached_property
+    def retentions(self) -> tuple[Retention, ...]:
+        """The retention rule of each kind of row that is removed from the state when finished.
+
+        The sweep visits them in this order, which is part of the consensus rules.
+        """
+        return _joined(each.retention for each in self)
+
+    @cached_property
+    def reorganisation(self) -> tuple[Follower[Any] | ElectionFollower | Busy, ...]:
+        return _joined(each.reorganisation for each in self)
+
+    @cached_property
+    def asset_indexes(self) -> tuple[Index[Any], ...]:
+        return tuple(index for each in self for index in each.indexes if index.followed is not None)
+
+    @cached_property
+    def open_tasks(self) -> frozenset[DueKind]:
+        """The scheduled tasks that run during a market-wide stop."""
+        return frozenset(_joined(each.runs_in_stop for each in self))
 
     def must_sign(self, books: Books, operation: Operation) -> Iterator[bytes]:
         """Yield the accounts that must sign an operation, according to the rule of its feature."""
@@ -409,6 +457,48 @@ class Catalogue:
             if each.bucket is spot.bucket and books.read(each.table, each.key(spot.reference)) is not None:
                 return each
         return None
+
+
+class _MergedTable[Key, Item](Mapping[Key, Item]):
+    """The union of one table of each feature. No two features have the same key."""
+
+    def __init__(self, features: Iterable[Feature], table_of: Callable[[Feature], Mapping[Key, Item]]) -> None:
+        self._features, self._table_of, self._found = features, table_of, dict[Key, Item]()
+
+    def __getitem__(self, key: Key) -> Item:
+        if key not in self._found:
+            self._found[key] = next((each for each in map(self._table_of, self._features) if key in each), {})[key]
+        return self._found[key]
+
+    def __iter__(self) -> Iterator[Key]:
+        return chain.from_iterable(map(self._table_of, self._features))
+
+    def __len__(self) -> int:
+        return sum(map(len, map(self._table_of, self._features)))
+
+
+class _IndexTable(Mapping[Table, Mapping[bytes, tuple[Index[Any], ...]]]):
+    """The indexes of all features, as ``by_table`` orders them."""
+
+    def __init__(self, entries: Sequence[Entry], load_feature: Callable[[int], Feature]) -> None:
+        tables = sorted({table for entry in entries for table in entry.indexed})
+        self._numbers = {table: [n for n, entry in enumerate(entries) if table in entry.indexed] for table in tables}
+        self._load_feature, self._found = load_feature, dict[Table, Mapping[bytes, tuple[Index[Any], ...]]]()
+
+    def __getitem__(self, table: Table) -> Mapping[bytes, tuple[Index[Any], ...]]:
+        if table not in self._found:
+            features = map(self._load_feature, self._numbers[table])
+            self._found[table] = by_table(index for each in features for index in each.indexes)[table]
+        return self._found[table]
+
+    def __contains__(self, table: object) -> bool:
+        return table in self._numbers
+
+    def __iter__(self) -> Iterator[Table]:
+        return iter(self._numbers)
+
+    def __len__(self) -> int:
+        return len(self._numbers)
 
 
 def _joined[T](declared: Iterable[tuple[T, ...] | NotApplicable]) -> tuple[T, ...]:

@@ -26,7 +26,7 @@ The core makes the same visits at the same cost (``native/market/retirement.c``)
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cache, cached_property
 from itertools import groupby, islice
 from typing import Final
 
@@ -36,14 +36,13 @@ from p2pledger.engine.ledger.books import Books, Readable, decode_row
 from p2pledger.engine.ledger.outcome import NOT_SWEPT, Fault, SweepResult
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.catalogue import CATALOGUE, FEATURES
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.repeats import PrivateId
 from p2pledger.market.conditions.retired import Cancellation, Horizon, RetiredIds, horizon_day
 from p2pledger.market.conditions.wake_up_queue import next_task_ms
 from p2pledger.market.containment import contain, is_compiled
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
-from p2pledger.market.features.retention.instructions import are_listed
 from p2pledger.market.features.retention.rows import Bookmark, RetiredRoot, Sighting, Sweep, leaf_of, sighting_key
 from p2pledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
 from p2pledger.market.features.settlement.rows import InstructionRow
@@ -56,6 +55,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
+lazy from p2pledger.market.features.retention.instructions import are_listed
 
 BUDGET: Final = 8_192
 """The cost budget of one block's retention sweep, where a row that the compiled core reads costs 1.
@@ -79,13 +79,13 @@ _BATCH: Final = 64
 _PASSES_PER_WINDOW: Final = 4
 """How often the retired identifiers are read in one duplicate window. An expired one has no effect while it waits."""
 _SWEEP: Final = Sweep.key()
-_BOOKKEEPING: Final = frozenset(
-    row.kind
-    for feature in FEATURES
-    for row in feature.rows
-    if issubclass(row, (Page, Sighting, Cancellation, PrivateId))
-)
-"""The kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
+
+
+@cache
+def _bookkeeping_kinds() -> frozenset[int]:
+    """Return the kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
+    rows = (row for feature in FEATURES for row in feature.rows)
+    return frozenset(row.kind for row in rows if issubclass(row, (Page, Sighting, Cancellation, PrivateId)))
 
 
 def next_work_ms(state: Readable, block: BlockContext | None = None) -> int | None:
@@ -98,7 +98,7 @@ def next_work_ms(state: Readable, block: BlockContext | None = None) -> int | No
 
 
 def _kinds(block: BlockContext) -> list[Retention]:
-    return [kind for kind in RETENTIONS if kind.gate is Gate.RETENTION or block.has(kind.gate)]
+    return [kind for kind in CATALOGUE.retentions if kind.gate is Gate.RETENTION or block.has(kind.gate)]
 
 
 def _plan(state: Readable, parameters: Parameters, block: BlockContext | None = None) -> Sweep | None:
@@ -109,7 +109,7 @@ def _plan(state: Readable, parameters: Parameters, block: BlockContext | None = 
     """
     if not parameters.retention_days:
         return None
-    count = len(RETENTIONS if block is None else _kinds(block))
+    count = len(CATALOGUE.retentions if block is None else _kinds(block))
     fresh = Sweep(parameters.retention_days, parameters.duplicate_window_days, (0,) * count)
     row = Books(state).row(Sweep, _SWEEP) or fresh
     is_current = (row.retention_days, row.duplicate_window_days) == (fresh.retention_days, fresh.duplicate_window_days)
@@ -349,7 +349,7 @@ class _Run:
         A row that this sweep wrote gets no leaf, because the index rebuilds the leaves from the parent block's state.
         """
         for (table, key), data in _writes(books).items():
-            is_record = table is not Table.SHARED or key[0] not in _BOOKKEEPING
+            is_record = table is not Table.SHARED or key[0] not in _bookkeeping_kinds()
             if data is not None:
                 self._written.add((table, key))
             elif is_record and (table, key) not in self._written and (value := self._branch.get(table, key)):

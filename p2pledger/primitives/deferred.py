@@ -18,23 +18,20 @@ import sys
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, FrozenInstanceError, fields
 from functools import cache, partial
-from importlib import import_module
-from importlib.util import find_spec
-from types import CodeType, ModuleType
+from types import CodeType, LazyImportType
 from typing import TYPE_CHECKING, Any, Final, get_origin
 
 from p2pledger.primitives.accelerators import accelerate, layout_of
 
 
-def import_on_access(package: str) -> Callable[[str], ModuleType]:
-    """Return a package's ``__getattr__`` that imports its modules, so that annotations can name unloaded ones."""
-
-    def load(name: str) -> ModuleType:
-        if find_spec(f"{package}.{name}") is None:
-            raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        return import_module(f"{package}.{name}")
-
-    return load
+def resolve_lazy_imports(package: str) -> None:
+    """Perform the lazy imports (PEP 810) of a package's loaded modules, and of those that this loads."""
+    done = set[str]()
+    while names := [name for name in [*sys.modules] if name.startswith(f"{package}.") and name not in done]:
+        for module in map(sys.modules.__getitem__, names):
+            for name in [name for name, value in vars(module).copy().items() if type(value) is LazyImportType]:
+                getattr(module, name)
+        done.update(names)
 
 
 def defer(kind: type[Any], name: str, make: Callable[[type[Any]], object]) -> None:

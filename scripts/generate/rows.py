@@ -9,8 +9,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-import p2pledger.market.catalogue  # noqa: F401  (defines the rows of all features)
 from p2pledger.engine.ledger.tables import Account, Asset, PartRow, ReplayRow, Table, TableRow
+from p2pledger.market.catalogue import load_market
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.conditions.order_effects import Attachment, OrderOver
 from p2pledger.market.holdings.buckets import Spot
@@ -86,6 +86,7 @@ def subclasses(kind: type[Any]) -> set[type[Any]]:
 
 def layouts() -> list[Layout]:
     """Return the layouts of all rows, by table and kind."""
+    load_market()  # It defines the rows of all features.
     found = list(hand_coded_layouts())
     for row in subclasses(TableRow):
         # A dataclass with slots replaces its undecorated class, which stays listed as a subclass.

@@ -152,7 +152,7 @@ def test_valid_and_damaged_rows(kind):
 
 @pytest.mark.slow
 def test_every_row_of_the_market():
-    rows = [kind for feature in CATALOGUE.features for kind in feature.rows]
+    rows = [kind for feature in CATALOGUE for kind in feature.rows]
     kinds, rng = [kind for kind in rows if issubclass(kind, TableRow) and kind.form], random.Random(2)
     assert len(kinds) > 100
     for kind in kinds * 20:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import CATALOGUE, ENCUMBRANCERS, encumbrancer_of
+from p2pledger.market.catalogue import CATALOGUE, encumbrancer_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.features.escrow.invariants import check_encumbrances
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
@@ -20,14 +20,16 @@ ENCUMBERED = [bucket for bucket in Bucket if bucket is not Bucket.FREE]
 
 
 def test_each_bucket_has_somebody_who_keeps_it_and_nobody_stands_there_twice() -> None:
-    assert {each.bucket for each in ENCUMBRANCERS} == set(ENCUMBERED)
-    assert len({each.name for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
-    assert len({(each.table, each.bucket, each.key(bytes(32))) for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
+    assert {each.bucket for each in CATALOGUE.encumbrancers} == set(ENCUMBERED)
+    assert len({each.name for each in CATALOGUE.encumbrancers}) == len(CATALOGUE.encumbrancers)
+    assert len({(each.table, each.bucket, each.key(bytes(32))) for each in CATALOGUE.encumbrancers}) == len(
+        CATALOGUE.encumbrancers
+    )
 
 
 @pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])
 def test_each_can_do_what_the_table_of_powers_says_of_its_bucket(power: Power) -> None:
-    for each in ENCUMBRANCERS:
+    for each in CATALOGUE.encumbrancers:
         outcome = TABLE[each.bucket, power]
         assert outcome is not Outcome.EFFECTIVE_NOW or each.withdraw is not None, each.name
         assert outcome is not Outcome.ATTACHES_TO_PROCEEDS or each.takers is not None, each.name

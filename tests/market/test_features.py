@@ -15,7 +15,7 @@ from p2pledger.engine import ledger
 from p2pledger.engine.ledger.books import Books, RowWritten
 from p2pledger.engine.ledger.tables import PartRow, Table, TableRow
 from p2pledger.market import features
-from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.catalogue import CATALOGUE, check_invariants
 from p2pledger.market.feature import Feature, NotApplicable, StatusEvents
 from p2pledger.market.holdings.due import Due, DueKind
 from p2pledger.market.overview.views import VIEWS
@@ -25,6 +25,7 @@ from tests.market.market_world import founded
 
 FOLDER = Path(features.__file__).parent
 QUESTIONS = ("encumbrancers", "tasks", "statement", "exposure", "cash_ladder", "retention", "reorganisation")
+FEATURES = tuple(CATALOGUE)
 each_feature = pytest.mark.parametrize("feature", FEATURES, ids=lambda feature: feature.name)
 
 

@@ -6,7 +6,7 @@ The values were read from release 0.3.0. ``test_released_schemas.py`` pins the s
 import hashlib
 import json
 
-from p2pledger.market.catalogue import OPEN_TASKS
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.conditions.rulebook import ARTICLES
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.work import cost_tables
@@ -35,7 +35,7 @@ def digest(value):
 
 def test_a_stop_leaves_the_same_operations_and_tasks_open():
     assert {code for code, kind in RELEASED.items() if kind.runs_in_stop} == set(map(int, RUN_IN_STOP.split()))
-    assert {kind.name for kind in OPEN_TASKS if kind <= LAST_TASK} == set(TASKS_IN_STOP.split())
+    assert {kind.name for kind in CATALOGUE.open_tasks if kind <= LAST_TASK} == set(TASKS_IN_STOP.split())
 
 
 def test_an_expelled_member_may_sign_the_same_operations():

@@ -12,7 +12,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Annotated
 
-import p2pledger.market.execution.transition  # noqa: F401  (it imports every kind of row)
+import p2pledger.market.application  # noqa: F401  (it imports every kind of row)
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
 from p2pledger.engine.ledger.tables import Account, Asset, PartRow, ReplayRow, TableRow
 from p2pledger.market.contracts.terms import KINDS, LATER_TERMS

@@ -32,6 +32,7 @@ from p2pledger.engine.server.hosting.children import claim_stdout, module_comman
 from p2pledger.primitives.applications.code import ApplicationCode, allow_finder, find_code, find_version, load_code
 from p2pledger.primitives.applications.printing import drop_failed_output
 from p2pledger.primitives.applications.workers import WORKERS, NoWorker, TrialFailed, VersionName, describe_failure
+from p2pledger.primitives.deferred import resolve_lazy_imports
 
 _MAX_PROCESSOR_S: Final = 2.0
 _MAX_ELAPSED_S: Final = 15.0
@@ -238,7 +239,7 @@ def _set_timers(processor_s: float, elapsed_s: float) -> None:
 
 
 def _serve() -> None:
-    node = _Node()
+    node, module_count = _Node(), 0
     drop_failed_output()
     sys.breakpointhook = lambda *_, **__: None
     _reset_timer_signals()
@@ -247,6 +248,9 @@ def _serve() -> None:
         allow_finder(network_id, "the node", node.load_version)
         _set_timers(0, _MAX_LOADING_S)
         find_code(network_id, version.digest, version.name, is_metered=version.is_metered)
+        if len(sys.modules) != module_count:  # The function's lazy imports must not count as the time of a run.
+            resolve_lazy_imports("p2pledger")
+            module_count = len(sys.modules)
         node.send("loaded")
         _run_items(node, function, items)
         node.send("end")

@@ -10,6 +10,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.market.catalogue import load_market
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Header, sign_batch
@@ -47,6 +48,7 @@ class Chain:
             exact_parameters=True,
         ).check()
         self._spec, self._salts, self._height = Chainspec.of(genesis), 0, 0
+        load_market()  # No timed block may include an import.
         self.version = genesis_state(genesis)
 
     def block(

@@ -21,6 +21,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import load_market
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Header, sign_batch
@@ -77,6 +78,7 @@ class Market:
         ).check()
         self._spec = Chainspec.of(self.genesis)
         self._height = 0
+        load_market()  # No timed block may include an import.
         self._version = genesis_state(self.genesis)
         self._open()
 

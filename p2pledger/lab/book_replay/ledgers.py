@@ -13,7 +13,7 @@ from p2pledger import core
 from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.catalogue import check_invariants, load_market
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.accounts.conservation import check_conservation
@@ -85,6 +85,7 @@ class LocalLedger:
         consortium = Consortium.make(1, seed=0, brokers=0, members=_MEMBERS)
         self._genesis, self._keys = consortium.genesis, consortium.member_keys
         [self._maker] = consortium.node_keys.values()
+        load_market()  # No timed block may include an import.
         self._version = genesis_state(self._genesis)
         self._place = BlockContext(0, self._genesis.time_ms, Chainspec.of(self._genesis), self._genesis.rules)
         self._decimals = security_decimals

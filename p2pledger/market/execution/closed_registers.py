@@ -11,10 +11,6 @@ from p2pledger.market.conditions.reorganisations import (
     register_closed,
     require_none_closed,
 )
-from p2pledger.market.features.corporate_actions.register_closure import (
-    require_no_paged_seizure,
-    require_room_for_freeze,
-)
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.rule import BlockContext
@@ -25,6 +21,10 @@ from p2pledger.primitives.market.confidential import FreezeNotes, ReleaseNotes
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.market.orders import Appeal, Order
 from p2pledger.primitives.schema.schemas import Operation
+lazy from p2pledger.market.features.corporate_actions.register_closure import (
+    require_no_paged_seizure,
+    require_room_for_freeze,
+)
 
 _ALWAYS_ALLOWED: Final = Appeal, FreezeNotes, ReleaseNotes, StampDraft
 

@@ -6,14 +6,15 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.genesis_rows import genesis_branch
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import load_market
 from p2pledger.market.conditions.claims import Claim, Trusted, topic_key
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
-from p2pledger.market.features.applications.lifecycle import found_application
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.lookalikes import name_keys, skeleton_with_marks
 from p2pledger.primitives.names import genesis_account_id
+lazy from p2pledger.market.features.applications.lifecycle import found_application
 
 
 def genesis_state(genesis: Genesis) -> core.Version:
@@ -33,6 +34,7 @@ def genesis_state(genesis: Genesis) -> core.Version:
     if genesis.parameters.starts_closed:
         _close_reading(branch, genesis)
     if genesis.application:
+        load_market()
         books = Books(branch)
         found_application(books, genesis)
         books.post(branch)

@@ -28,7 +28,6 @@ from p2pledger.market.conditions.trades import (
     note_ex_claims,
 )
 from p2pledger.market.execution.prepared_prices import check_prepared_prices
-from p2pledger.market.features.repo.feature import REPO
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.flags import AssetFlag, asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -39,10 +38,11 @@ from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Allocate
+from p2pledger.primitives.market.repos import REPO_OPERATIONS
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
 
-_DESCRIBED: Final = frozenset({TakeOffer.code, PayAcross.code, Allocate.code, *(kind.code for kind in REPO.rules)})
+_DESCRIBED: Final = frozenset({TakeOffer.code, PayAcross.code, Allocate.code, *(kind.code for kind in REPO_OPERATIONS)})
 """The operations whose movements of free units belong to business that has a description of its own."""
 _RULED: Final = int(AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
 

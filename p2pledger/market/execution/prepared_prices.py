@@ -14,7 +14,6 @@ from p2pledger.market.conditions.trades import TradeLeg, require_current_price
 from p2pledger.market.features.approvals.rules import ApprovalRow
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.exchange.rows import require_book
-from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.rule import BlockContext
@@ -24,6 +23,7 @@ from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, StampDra
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.schema.schemas import Operation
+lazy from p2pledger.market.features.offers.rules import OfferRow
 
 
 def check_prepared_prices(

@@ -16,9 +16,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.features.channels.rows import ChannelRow
-from p2pledger.market.features.offerings.rows import OfferingRow, Status
-from p2pledger.market.features.repo.rows import RepoRow
-from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
@@ -36,6 +33,9 @@ from p2pledger.primitives.market.repos import EndRepo
 from p2pledger.primitives.market.restrictions import CancelSale
 from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.schema.schemas import Operation
+lazy from p2pledger.market.features.offerings.rows import OfferingRow, Status
+lazy from p2pledger.market.features.repo.rows import RepoRow
+lazy from p2pledger.market.features.settlement.agreement import has_authorised
 
 
 def is_protective(books: Books, block: BlockContext, operation: Operation) -> bool:

@@ -44,6 +44,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import cache
 from types import MappingProxyType
 from typing import Final
 
@@ -59,7 +60,7 @@ from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rules_in_force import require_known_version
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
-from p2pledger.market.catalogue import CATALOGUE, RULES
+from p2pledger.market.catalogue import CATALOGUE, RULES, load_market
 from p2pledger.market.conditions.amendments import apply_guarded
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
@@ -77,26 +78,21 @@ from p2pledger.market.containment import (
     require_default_interpreter,
 )
 from p2pledger.market.execution.closed_registers import require_registers_open
-from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.expiry import forget_expired
 from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import REPEAT_REFUSALS, Surcharges
-from p2pledger.market.features.applications.results import forget_results
-from p2pledger.market.features.applications.rules import open_caller_account
 from p2pledger.market.features.applications.trial_runs import run_trial
 from p2pledger.market.features.approvals.rules import clerk_account
 from p2pledger.market.features.confidential.legs import verify_ahead
 from p2pledger.market.features.drafts.rules import require_concerned, signed_before
-from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
 from p2pledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.market.features.idempotency.rules import check_key, forget_keys, use_key
 from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
-from p2pledger.market.features.programs.receipts import runs_in, stored
 from p2pledger.market.features.settlement.legacy.reviews import schedule_retries
 from p2pledger.market.features.settlement.matching.trade_keys import forget_trade_keys
 from p2pledger.market.features.settlement.queue.waking import wake_queues
@@ -105,7 +101,6 @@ from p2pledger.market.gas import GAS_PER_WORK, GasBudget
 from p2pledger.market.holdings.backlog import note_backdated
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.stop import is_stopped
-from p2pledger.market.overview.amendments import PRESENT_TERMS
 from p2pledger.market.rule import BlockContext, Refused, WorkMeter, require_account, truncate_rule_name
 from p2pledger.market.steps import STEPS_PER_MS, STEPS_PER_WORK
 from p2pledger.market.sweep import next_work_ms
@@ -129,10 +124,17 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.amendments import is_guarded
 from p2pledger.primitives.schema.schemas import Operation
+lazy from p2pledger.market.execution.due_budget import DueBudget
+lazy from p2pledger.market.features.applications.results import forget_results
+lazy from p2pledger.market.features.applications.rules import open_caller_account
+lazy from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
+lazy from p2pledger.market.features.programs.receipts import runs_in, stored
+lazy from p2pledger.market.overview.amendments import PRESENT_TERMS
 
 _MAX_FORGOTTEN: Final = 65_536
 _BLOCK_LEVELS: Final = STACK_LEVELS + 30
 _BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
+_load_market_once: Final = cache(load_market)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +174,7 @@ def execute_block_in_python(
 def _call_on_stack(spec: Chainspec, execute: Callable[[], Outcome]) -> Outcome:
     if not spec.application:
         return execute()
+    _load_market_once()  # Nothing may be imported inside a metered call.
     # Python's stack is filled once for the block, which leaves little to fill for each call.
     return call_with_native_stack(lambda: call_with_stack(_BLOCK_LEVELS, execute))
 

@@ -31,7 +31,7 @@ from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, PartRow, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, LastTradeNumber
-from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.catalogue import CATALOGUE, FEATURES
 from p2pledger.market.conditions.corporate_actions import Entitled
 from p2pledger.market.conditions.parties import KeyedAccount
 from p2pledger.market.conditions.retired import RetiredIds
@@ -87,7 +87,8 @@ _BOOKKEEPING_KINDS: Final = frozenset(
 _TRADING_KINDS: Final = frozenset(row.kind for row in (BookRow, OpenOrder, FinishedOrder, Trader))
 """The row kinds in ORDER_BOOKS that hold primary data. The other kinds are only queues and sums."""
 _RECORDS: Final = tuple(
-    bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
+    bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"")
+    for each in CATALOGUE.retentions
 )
 """The prefixes (table and row kind) of the records that are retired in their own right.
 

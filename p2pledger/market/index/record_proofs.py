@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.catalogue import CATALOGUE, FEATURES
 from p2pledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.contracts.views import contract
@@ -132,7 +132,7 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
         return True
     kind = next(
         each.row
-        for each in RETENTIONS
+        for each in CATALOGUE.retentions
         if each.row.table == table and (not issubclass(each.row, PartRow) or each.row.kind == key[0])
     )
     row = books.row(kind, key)

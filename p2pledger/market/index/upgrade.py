@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from p2pledger import core
-from p2pledger.market.catalogue import RETENTIONS
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.history import marks
 from p2pledger.market.history.packed import SUBTREES, places_of
 from p2pledger.market.history.subtrees import single_subtrees
@@ -61,7 +61,7 @@ def _add_prefix_marks(queries: Queries, used: set[int]) -> None:
 
     Format 5 stored these for only one kind of record in each table.
     """
-    retiring = {each.row.table for each in RETENTIONS}
+    retiring = {each.row.table for each in CATALOGUE.retentions}
     tables = {table for table in used & retiring if len(marks.PREFIXES.get(table, ())) > 1}
     sql = "SELECT height, retirement FROM headers WHERE height > ? AND length(retirement) ORDER BY height LIMIT 16"
     height = -1

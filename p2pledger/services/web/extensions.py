@@ -7,7 +7,7 @@ from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
 
-EXPLORERS: Final = tuple(feature.explorer for feature in reversed(FEATURES) if feature.explorer)
+EXPLORERS: Final = tuple(feature.explorer for feature in reversed([*FEATURES]) if feature.explorer)
 """The features' explorer declarations, in the order of their sections on an instrument's page."""
 
 

@@ -96,7 +96,7 @@ def test_a_fault_is_found_only_without_its_fix(monkeypatch, gate, business, dist
 @pytest.mark.parametrize("business", [chain, income])
 def test_a_task_that_runs_in_a_stop_is_found(monkeypatch, business):
     assert play(business, [stop], 0).tally.others["stops: resumptions"] == 1
-    monkeypatch.setattr("p2pledger.market.agenda.OPEN_TASKS", frozenset(DueKind))
+    monkeypatch.setattr("p2pledger.market.catalogue.CATALOGUE.open_tasks", frozenset(DueKind))
     with pytest.raises(AssertionError, match="units changed hands in a stop"):
         play(business, [stop], 0)
 

@@ -41,8 +41,22 @@ from p2pledger.market.conditions.late_seizures import record_former_holders, sei
 from p2pledger.market.conditions.omnibus import is_being_seized
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure, closed_before
-from p2pledger.market.features.corporate_actions.bonds import is_bond_timer, service_late_bond
-from p2pledger.market.features.corporate_actions.event_order import (
+from p2pledger.market.features.corporate_actions.reorganisation_rows import (
+    put_reorganisation,
+    require_reorganisation,
+)
+from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
+from p2pledger.market.features.orders.shares import finish_seizures
+from p2pledger.market.holdings.due import DueItem, DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
+from p2pledger.market.holdings.stop import CURE_MS, is_hit
+from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
+lazy from p2pledger.market.features.corporate_actions.bonds import is_bond_timer, service_late_bond
+lazy from p2pledger.market.features.corporate_actions.event_order import (
     earlier_events,
     has_timer,
     is_held,
@@ -53,23 +67,9 @@ from p2pledger.market.features.corporate_actions.event_order import (
     timer_key,
     update_closure,
 )
-from p2pledger.market.features.corporate_actions.own_units import exclude_own_units
-from p2pledger.market.features.corporate_actions.reorganisation_rows import (
-    put_reorganisation,
-    require_reorganisation,
-)
-from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
-from p2pledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_dates
-from p2pledger.market.features.netting.reorganisation import is_in_cycle
-from p2pledger.market.features.orders.shares import finish_seizures
-from p2pledger.market.holdings.due import DueItem, DueKind, schedule, unschedule
-from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag
-from p2pledger.market.holdings.stop import CURE_MS, is_hit
-from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.actions import ActionKind
+lazy from p2pledger.market.features.corporate_actions.own_units import exclude_own_units
+lazy from p2pledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_dates
+lazy from p2pledger.market.features.netting.reorganisation import is_in_cycle
 
 MAX_STEPS: Final = 1_024
 """The limit on steps that one block takes when record dates end.

@@ -37,7 +37,6 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.exchange.uncrossing import begin, require_idle
 from p2pledger.market.features.exchange.venue_rules import is_venue_of
-from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import AccountFlag
@@ -62,6 +61,7 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import NO_RATE
+lazy from p2pledger.market.features.settlement.agreement import has_authorised
 
 INCLUDED_MATCHES: Final = 2
 MAX_MATCHES: Final = 256

@@ -17,7 +17,7 @@ def consenting_parties(catalogue: Catalogue, books: Books, item: DueItem) -> tup
     Only the task's own feature knows that its list is complete. A central counterparty, for example, depends on tasks
     of trades that do not name it.
     """
-    return _declared(books, item.reference, [each for each in catalogue.features if item.kind in each.scheduled_tasks])
+    return _declared(books, item.reference, [each for each in catalogue if item.kind in each.scheduled_tasks])
 
 
 def _declared(books: Books, reference: bytes, features: Iterable[Feature]) -> tuple[bytes, ...]:
@@ -39,10 +39,10 @@ def parties_of(catalogue: Catalogue, books: Books, item: DueItem) -> tuple[bytes
     These are the declared parties of its object. Failing that, they are the accounts that the task's feature names in
     its rows under the reference. That set may lack beneficiaries, such as the holders of a bond.
     """
-    if declared := _declared(books, item.reference, catalogue.features):
+    if declared := _declared(books, item.reference, catalogue):
         return declared
     named = [item.reference]
-    for feature in catalogue.features:
+    for feature in catalogue:
         for kind in feature.rows if item.kind in feature.scheduled_tasks else ():
             if issubclass(kind, PartRow):
                 named += _identifiers_in(books.row(kind, kind.key(item.reference)))

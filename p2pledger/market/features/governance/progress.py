@@ -20,8 +20,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions.applications import record_upgrade_proposal
 from p2pledger.market.conditions.membership import MemberRow
-from p2pledger.market.features.governance.changes import decoded, make_changes, questions_of
-from p2pledger.market.features.governance.count import verdict_of
 from p2pledger.market.features.governance.members import SearchUnfinished
 from p2pledger.market.features.governance.rivals import describe_rival, record_settings
 from p2pledger.market.features.governance.rows import (
@@ -45,6 +43,8 @@ from p2pledger.primitives.market.changes import Change, Question, SeatValidator
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
+lazy from p2pledger.market.features.governance.changes import decoded, make_changes, questions_of
+lazy from p2pledger.market.features.governance.count import verdict_of
 
 _MAX_STEPS: Final = 8
 """The limit on timers of each kind that one block serves. The others follow in the next block."""

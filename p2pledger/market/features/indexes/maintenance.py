@@ -255,7 +255,7 @@ def check_indexes(catalogue: Catalogue, state: Readable) -> Iterator[str]:
                 break
             _note(_indexes_of(sources, table, key), expected, books, key, data, 1)
     _note_members(expected, state, (key for key, _ in queries.rows(state, stored_table(Table.INSTRUCTIONS))), 1)
-    indexes = [index for feature in catalogue.features for index in feature.indexes]
+    indexes = [index for feature in catalogue for index in feature.indexes]
     for index in [*indexes, *(by_generation(index) for index in indexes if index.generations)]:
         if index.width:
             agrees = list(stored_entries(state, index)) == sorted(expected[index].elements())

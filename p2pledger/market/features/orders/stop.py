@@ -31,7 +31,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus, end_order, name_of
 from p2pledger.market.conditions.retired import require_not_retired
-from p2pledger.market.features.orders.rules import require_approver
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
@@ -43,6 +42,7 @@ from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import DAY_MS
+lazy from p2pledger.market.features.orders.rules import require_approver
 
 RESUME_PAGE: Final = 1_024
 MAX_SERIES_MS: Final = 30 * DAY_MS

@@ -9,7 +9,7 @@ from functools import cache
 
 import pytest
 
-from p2pledger.market.catalogue import ENCUMBRANCERS
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
@@ -220,7 +220,12 @@ OUTSIDE_THE_TABLES = {
 
 
 def test_every_encumbrancer_has_a_column():
-    assert {each.name for each in ENCUMBRANCERS} == {*COLUMNS, *TRADE_COLUMNS, *COMPANY_COLUMNS, *OUTSIDE_THE_TABLES}
+    assert {each.name for each in CATALOGUE.encumbrancers} == {
+        *COLUMNS,
+        *TRADE_COLUMNS,
+        *COMPANY_COLUMNS,
+        *OUTSIDE_THE_TABLES,
+    }
     assert set(COLUMNS.values()) <= BUILDERS.keys()
     assert set(TRADE_COLUMNS.values()) <= {story.__name__ for story in open_trades.OBJECTS}
 

@@ -17,8 +17,8 @@ from copy import copy
 from dataclasses import dataclass, field, replace
 from unittest.mock import patch
 
-from p2pledger.market import agenda, sweep
-from p2pledger.market.catalogue import HANDLERS
+from p2pledger.market import agenda
+from p2pledger.market.catalogue import CATALOGUE, HANDLERS
 from p2pledger.market.conditions.cross_ledger import (
     Checkpoint,
     CrossTradeRow,
@@ -216,8 +216,8 @@ def forgotten_refusals():
 
 
 def _retiring(finished_ms):
-    kinds = (replace(x, finished_ms=finished_ms) if x.row is CrossTradeRow else x for x in sweep.RETENTIONS)
-    return patch.object(sweep, "RETENTIONS", tuple(kinds))
+    kinds = (replace(x, finished_ms=finished_ms) if x.row is CrossTradeRow else x for x in CATALOGUE.retentions)
+    return patch.object(CATALOGUE, "retentions", tuple(kinds))
 
 
 def early_retirement():

@@ -1,7 +1,7 @@
 """How long each kind of row lives. A kind that a feature gives a ``Retention`` needs no entry here."""
 
 from p2pledger.engine.ledger.tables import PartRow
-from p2pledger.market.catalogue import FEATURES, RETENTIONS
+from p2pledger.market.catalogue import CATALOGUE, FEATURES
 from p2pledger.market.conditions.retired import Horizon
 from p2pledger.market.features.settlement.fails.parts import Pieces
 
@@ -94,7 +94,7 @@ DEPENDANTS = {
 }
 """They retire with their record."""
 
-RETIRING = {each.row for each in RETENTIONS} - {Horizon, Pieces}  # Their passes survey and mark other rows.
+RETIRING = {each.row for each in CATALOGUE.retentions} - {Horizon, Pieces}  # Their passes survey and mark other rows.
 _KINDS = {(row.table, row.kind if issubclass(row, PartRow) else None): row for each in FEATURES for row in each.rows}
 
 

@@ -8,7 +8,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market import sweep
-from p2pledger.market.catalogue import RETENTIONS, check_invariants
+from p2pledger.market.catalogue import CATALOGUE, check_invariants
 from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.conditions.retired import Cancellation, RetiredIds, is_retired
 from p2pledger.market.feature import LONG_AGO_MS, Retention
@@ -279,7 +279,11 @@ def test_a_fault_leaves_its_row_and_the_pass_goes_on(monkeypatch):
     sale, _ = traded(world)
     traded(world, reference="second")
     world.may_fault = True
-    monkeypatch.setattr(sweep, "RETENTIONS", (Retention(InstructionRow, lambda *_: LONG_AGO_MS, faulty), *RETENTIONS))
+    monkeypatch.setattr(
+        CATALOGUE,
+        "retentions",
+        (Retention(InstructionRow, lambda *_: LONG_AGO_MS, faulty), *CATALOGUE.retentions),
+    )
     outcome = world.outcome(())
     assert [fault.item for fault in outcome.faults] == ["retention of InstructionRow"] * 2
     assert stays(world, sale.id)

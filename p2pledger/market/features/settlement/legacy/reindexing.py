@@ -5,12 +5,12 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legacy import unordered_index
 from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.searches import continue_searches, try_to_join
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
+lazy from p2pledger.market.features.settlement.matching.searches import continue_searches, try_to_join
 
 
 def schedule_reindexing(books: Books, block: BlockContext) -> None:

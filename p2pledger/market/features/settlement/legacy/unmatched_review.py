@@ -10,12 +10,12 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.entry.unmatched import timeout_ms, with_expiry
 from p2pledger.market.features.settlement.rows import InstructionRow, put_instruction
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
+lazy from p2pledger.market.features.settlement.entry.unmatched import timeout_ms, with_expiry
 
 PAGE_TASKS: Final = 256
 

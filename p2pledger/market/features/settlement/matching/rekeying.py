@@ -16,15 +16,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
-from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade, stop_waiting, terminate
 from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
-from p2pledger.market.features.settlement.legacy import placing as legacy_placing
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_existing_trade
-from p2pledger.market.features.settlement.matching.decision import sides_awaiting
 from p2pledger.market.features.settlement.matching.firms import write_labels
-from p2pledger.market.features.settlement.matching.linking import sides_with
-from p2pledger.market.features.settlement.matching.placing import offer_trade, place_instruction, retry_later, withdraw
 from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.matching.trade_keys import (
     SIDE,
@@ -34,7 +28,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     list_by_terms,
     subject_of,
 )
-from p2pledger.market.features.settlement.matching.venue_reports import place_report
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -47,6 +40,18 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
+lazy from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade, stop_waiting, terminate
+lazy from p2pledger.market.features.settlement.legacy import placing as legacy_placing
+lazy from p2pledger.market.features.settlement.legacy.earlier_trades import list_existing_trade
+lazy from p2pledger.market.features.settlement.matching.decision import sides_awaiting
+lazy from p2pledger.market.features.settlement.matching.linking import sides_with
+lazy from p2pledger.market.features.settlement.matching.placing import (
+    offer_trade,
+    place_instruction,
+    retry_later,
+    withdraw,
+)
+lazy from p2pledger.market.features.settlement.matching.venue_reports import place_report
 
 PAGE_ROWS: Final = 128
 _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
