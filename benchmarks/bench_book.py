@@ -30,6 +30,7 @@ from hashlib import sha256
 from itertools import islice
 from pathlib import Path
 
+import p2pledger.market.application  # noqa: F401  (no timed block may include an import)
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec

@@ -34,6 +34,7 @@ from tempfile import TemporaryDirectory
 from time import process_time
 from typing import Any
 
+import p2pledger.market.application  # noqa: F401  (no timed block may include an import)
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec

@@ -12,6 +12,7 @@ import gc
 from statistics import mean, median
 from time import process_time
 
+import p2pledger.market.application  # noqa: F401  (no timed block may include an import)
 from p2pledger.lab.bench.interruption import run_script
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.versions import NEWEST_RULES

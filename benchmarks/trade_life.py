@@ -21,6 +21,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from time import process_time
 
+import p2pledger.market.application  # noqa: F401  (no timed block may include an import)
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.state_size import memory_bytes
