@@ -5,16 +5,10 @@ line answers at once and an application loads only the modules that it uses. See
 """
 
 from functools import cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from p2pledger.engine import application as _application
-lazy import p2pledger.aio as aio
-lazy import p2pledger.application as application
 lazy import p2pledger.core as core
-lazy import p2pledger.gossip as gossip
-lazy import p2pledger.replication as replication
-lazy import p2pledger.sync as sync
-lazy import p2pledger.validation as validation
 lazy from p2pledger.client.access.connecting import connect
 lazy from p2pledger.client.access.consortium import MemberPlan
 lazy from p2pledger.client.access.keyfiles import KeyFile
@@ -79,6 +73,14 @@ lazy from p2pledger.services import importing as importing
 lazy from p2pledger.services import ocf as ocf
 lazy from p2pledger.services.relay.clusters import linked_clusters
 lazy from p2pledger.services.relay.linked import LinkedLedgers, connect_linked
+
+if not TYPE_CHECKING:  # Type checkers would refuse ``from p2pledger import sync`` as an implicit export.
+    lazy import p2pledger.aio as aio
+    lazy import p2pledger.application as application
+    lazy import p2pledger.gossip as gossip
+    lazy import p2pledger.replication as replication
+    lazy import p2pledger.sync as sync
+    lazy import p2pledger.validation as validation
 
 __version__ = "0.7.0"
 

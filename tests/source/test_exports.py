@@ -54,7 +54,7 @@ def test_public_modules_are_attributes_of_the_package() -> None:
 
 
 def test_every_name_that_the_root_imports_is_listed_or_a_module() -> None:
-    names = {name for name in dir(p2pledger) if not name.startswith("_")} - {"Any", "cache"}
+    names = {name for name in dir(p2pledger) if not name.startswith("_")} - {"Any", "TYPE_CHECKING", "cache"}
     assert {name for name in names if not ismodule(getattr(p2pledger, name))} <= set(p2pledger.__all__)
     assert p2pledger.__all__ == sorted(p2pledger.__all__)
 
