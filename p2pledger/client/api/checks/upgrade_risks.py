@@ -35,7 +35,9 @@ _QUERY_TIMEOUT_S: Final = 5.0
 _REPORT_INTERVAL_S: Final = 5.5
 """The time within which a node asks its peers for their releases again."""
 _MAX_SHOWN_NODES: Final = 10
-UPGRADE_OPERATIONS: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
+UPGRADE_OPERATIONS: Final[frozenset[str]] = frozenset(
+    {"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"}
+)
 """The operations that can support a rules upgrade. They are listed by name, to avoid importing their modules."""
 _log: Final = logging.getLogger("p2pledger")
 
