@@ -5,16 +5,24 @@ The ledger refuses a stamped draft only at its last signature, and one without a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from p2pledger.client.api.checks.open_actions import fetch_open_actions
 from p2pledger.client.api.reading.transaction_lookup import fetch_block_time_ms
 from p2pledger.client.risks import Risk, confirm_risk
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.validity import CALL_VALIDITY_S, first_valid_ms, is_deadline, is_long_lived
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.drafts import StampDraft
+from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.market.approvals import AddApprovalStep
+from p2pledger.primitives.market.drafts import PostDraft, StampDraft
+from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.schema.fields import AssetName, Field
 from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row
 
@@ -63,13 +71,35 @@ async def _fetch_made_ms(client: SharedReads, valid_until: int) -> int:
 
 async def _fetch_last_reorganisation(client: SharedReads, operations: Sequence[Operation]) -> tuple[int, str]:
     """Return the time and a description of the last change of the units of any asset in the operations, or (0, "")."""
+    operations = [*_with_nested(operations)]
     assets = [x for each in operations for field in each.form for x in _assets_in(field, getattr(each, field.name))]
+    assets += await _fetch_securities(client, {each.book for each in operations if isinstance(each, EnterTradingOrder)})
     changes = [
         (found.reorganised_ms, f"the {found.reorganisation.replace('_', ' ')} of {asset_text(asset)}")
         for asset, found in (await fetch_open_actions(client, assets)).items()
         if found.reorganisation
     ]
     return max(changes, default=(0, ""))
+
+
+def _with_nested(operations: Iterable[Operation]) -> Iterator[Operation]:
+    """Yield operations, each followed by those of the draft or the approval step that it stores."""
+    for operation in operations:
+        yield operation
+        if isinstance(operation, PostDraft | AddApprovalStep):
+            with suppress(PeerFault):  # The ledger refuses a malformed one.
+                yield from _with_nested(map(decode_operation, operation.operations))
+
+
+async def _fetch_securities(client: SharedReads, books: Iterable[bytes]) -> list[bytes]:
+    """Return the securities of those order books that exist. A trading order names only its book."""
+    securities = []
+    for answer in await client.read_shared(ViewAnswer, [("view", ("book_terms", (book,))) for book in books]):
+        if not isinstance(answer, RequestFailed):
+            securities.append(unpack(BookLine, answer.statement).security)
+        elif answer.code != "unknown_book":
+            raise answer
+    return securities
 
 
 def _assets_in(field: Field, value: Any) -> Iterator[bytes]:

@@ -31,6 +31,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.reading.shared_reads import ReadGroup
 from p2pledger.client.api.reading.transaction_lookup import OutcomeSearch, classify_refusal, is_past
 from p2pledger.client.api.sending.bundling import Unsigned, is_worth_bundling, sign_transactions
 from p2pledger.client.api.sending.business_rules import operations_in
@@ -437,7 +438,9 @@ class ReliableSubmitter(Submissions):
         found = await self._deliver(list(signed.values()))
         for _ in range(_MAX_RENEWALS):
             missed = [at for at, data in sent.items() if _has_missed_deadline(data, found[signed[at].id])]
-            missed = [at for at in missed if await self._counts_present_units(sent[at])]
+            if missed:
+                with ReadGroup(self):  # The items of a bulk call read each asset once.
+                    missed = [at for at in missed if await self._counts_present_units(sent[at])]
             if not (again := {at: intents[at] for at in missed if intents[at].operations and intents[at].keypairs}):
                 break
             self.signing_clock.reset()

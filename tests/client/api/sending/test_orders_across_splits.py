@@ -20,7 +20,7 @@ SEIZURE = ORDER | {"power": "forced_transfer", "quantity": 40, "target": "broker
 @pytest.fixture
 async def cluster():
     """At noon on the record date of a reverse split, which turns broker-1's 1,000 shares into 100."""
-    async with Cluster(1, seed=7, processes=False, index=False, members=MEMBERS) as running:
+    async with Cluster(["VENUE-A"], seed=7, processes=False, index=False, members=MEMBERS) as running:
         market = (await running.ledger()).market
         (await market.define(asset=SHARE, kind="security", decimals=0, issuer="broker-2", name="Share")).check()
         (await market.issue(asset=SHARE, target="broker-1", amount=1_000)).check()
