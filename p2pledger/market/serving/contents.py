@@ -10,7 +10,7 @@ from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.settlement.fees import reveals_fees
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import SignedTransaction
-from p2pledger.primitives.market.board import RequestQuotes
+from p2pledger.primitives.market.board import RequestQuotes, SendQuote
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.schema.fields import Account, AssetName
@@ -22,7 +22,7 @@ def concerns(reader: Reader, data: bytes) -> bool:
 
     It may if it has signed the transaction, may read the fee payer, or needs the hash-lock secret in it. Otherwise it
     must be entitled to an account in one of the operations, and to all fees and channel entries in the transaction.
-    A dealer gets no request for quotes that names other dealers.
+    A dealer gets no request for quotes that names other dealers, and no rival's quote.
     """
     if reader.reads_all:
         return True
@@ -47,6 +47,8 @@ def concerns(reader: Reader, data: bytes) -> bool:
 
 
 def _reveals_dealers(reader: Reader, operation: Operation) -> bool:
+    if isinstance(operation, SendQuote):  # The bank whose money is quoted may be a rival dealer.
+        return not reader.may_read(operation.by, operation.security)
     if not isinstance(operation, RequestQuotes) or all(map(reader.may_read, operation.dealers)):
         return False
     if any(map(reader.may_read, operation.dealers)):  # A dealer may also be the bank whose money is quoted.

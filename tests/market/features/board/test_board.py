@@ -299,6 +299,13 @@ def test_a_dealer_whose_money_is_quoted_reads_no_rivals_either(world):
         assert concerns(bank, world.signed(operation, "carol")) == may_read
 
 
+def test_a_dealer_whose_money_is_quoted_reads_no_rivals_quote(world):
+    close(world)
+    data = world.signed(answer(ALICE, request(world, ALICE, account("icbc"))), "alice")
+    names = "alice", "bob", "csdc", "icbc"
+    assert {x for x in names if concerns(Reader(world.version, key(x).public_key, x), data)} == {"alice", "csdc"}
+
+
 def test_views_come_in_pages(world, monkeypatch):
     monkeypatch.setattr(board_views, "PAGE", 2)
     made = [PostIndication(ALICE, salt(), Side.SELL, asset, 1, CASH, LATER) for asset in (BOND, SHARE) * 3]
