@@ -132,6 +132,8 @@ def _defines_unpriced_method(node: ast.AST) -> bool:
     match node:
         case ast.FunctionDef(name=name) | ast.Name(id=name, ctx=ast.Store()):
             return name in _UNPRICED_METHODS
+        case ast.Attribute(attr=name, ctx=ast.Store()):
+            return name in _UNPRICED_METHODS
     return False
 
 

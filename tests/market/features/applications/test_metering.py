@@ -110,6 +110,7 @@ def test_a_method_may_handle_any_other_recursion_error(tmp_path, rules, use):
     [
         ("def __hash__(self): return 1", False),
         ("__hash__ = lambda self: 1", False),
+        ("pass\nSeat.__hash__ = lambda self: 1", False),
         ("def __bool__(self): return True", False),
         ("def __len__(self): return 1", False),
         ("def __lt__(self, other): return False  # It has no __hash__.", True),
