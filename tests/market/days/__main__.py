@@ -3,28 +3,19 @@
 import argparse
 import gc
 import sys
-import time
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from tests.market.days.checks import CHECKS, check
+from tests.market.days.checks import CHECKS
 from tests.market.days.draw import draw
 from tests.market.days.shrink import shrink
 from tests.market.days.situations import SEEDS_FOR_ALL, missing_situations
+from tests.market.days.worker import run_seed
 from tests.market.twins.__main__ import seed_range, table
 
 PROGRAM = "python -m tests.market.days"
-BOTH_CORES_EVERY = 50
-"""Seeds that are multiples of this also execute each block in Python."""
-
-
-def run_seed(rules_version, seed):
-    """Return the result of a seed's day, and its processor seconds."""
-    begun = time.process_time()
-    result = check(draw(seed), rules_version, in_both_cores=seed % BOTH_CORES_EVERY == 0)
-    return result, time.process_time() - begun
 
 
 def describe_finding(seed, rules_version, name):

@@ -5,12 +5,12 @@ from collections import Counter
 import pytest
 
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from tests.market.days.__main__ import run_seed
 from tests.market.days.checks import check
 from tests.market.days.day import Charge, Day, Side, Trade, is_determinate
 from tests.market.days.draw import draw
 from tests.market.days.shrink import shrink
 from tests.market.days.situations import SEEDS_FOR_ALL, missing_situations
+from tests.market.days.worker import run_seed
 from tests.sizes import sized
 
 REFERENCE, BARE, PLACE = Side(has_reference=True), Side(), Side(has_place=True)

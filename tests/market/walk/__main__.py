@@ -6,26 +6,15 @@ import argparse
 import gc
 import sys
 import time
-import traceback
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from tests.market.walk.rare import complete
 from tests.market.walk.tally import Tally
-from tests.market.walk.walker import LEG_STEPS, command, legs, walk_leg
+from tests.market.walk.walker import LEG_STEPS, legs
+from tests.market.walk.worker import run_leg
 
 _PROGRESS_S = 30
-
-
-def run_leg(seed: int, is_fast: bool, leg: tuple[int, int]) -> tuple[Tally, float, str, str]:
-    """Return a leg's tally and processor seconds. A finding ends the leg, and adds its summary and its traceback."""
-    tally, begun, summary, details = Tally(), time.process_time(), "", ""
-    try:
-        walk_leg(seed, *leg, tally, is_fast=is_fast)
-    except Exception as error:
-        first_line = f"{type(error).__name__}: {error}".splitlines()[0]
-        summary, details = f"{first_line[:300]}\n  {command(seed, *leg, is_fast=is_fast)}", traceback.format_exc()
-    return tally, time.process_time() - begun, summary, details
 
 
 def main() -> int:
