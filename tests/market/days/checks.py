@@ -2,14 +2,15 @@
 
 shuffling   Another order of a funded day's messages gives the same final holdings.
 charges     Without its charges and rebates, a day has the same principal results at the same times.
-books       Each trade of a funded day settles once, and each charge is paid once.
+books       Each trade of a funded day settles once, and each charge is paid once, by the accounts that bear it.
+            A cancelled trade moves nothing.
 """
 
 from collections import Counter
 from dataclasses import replace
 from typing import NamedTuple
 
-from tests.market.days.day import CASH_UNIT, charge_payments, closing_holdings, firm_of
+from tests.market.days.day import CASH_UNIT, charge_payments, closing_holdings
 from tests.market.days.run import Run
 from tests.market.days.situations import count_situations
 
@@ -51,29 +52,18 @@ def _compare_principal_results(day, charged, plain):
         return _differences(_read_penalties(charged), _read_penalties(plain))
     expected = Counter(plain.holdings["closing"])
     expected.update(charge_payments(day))
-    return _differences(*(_pool_blocks(day, each) for each in (charged.holdings["closing"], expected)))
+    return _differences(charged.holdings["closing"], expected)
 
 
 def _compare_with_books(day, run):
     expected = closing_holdings(day, run.holdings["opening"])
-    lines = _differences(*(_pool_blocks(day, each) for each in (run.holdings["closing"], expected)))
+    lines = _differences(run.holdings["closing"], expected)
     return _with_orders(run.refusals + lines, run)
 
 
 def _principal_part(holdings):
     """Round money to whole prices, which removes the charges whenever they are paid."""
     return {place: round(units / CASH_UNIT) if place[1] == "cash" else units for place, units in holdings.items()}
-
-
-def _pool_blocks(day, holdings):
-    """Pool the odd money of a firm that allocates a block, since its books do not say which account bears a charge."""
-    firms = {trade.buyer for trade in day.trades if trade.allocations and trade.charges}
-    pooled = Counter(holdings)
-    for (account, asset), units in holdings.items():
-        if asset == "cash" and firm_of(account) in firms:
-            pooled[account, asset] = round(units / CASH_UNIT) * CASH_UNIT
-            pooled[firm_of(account), "charges"] += units - pooled[account, asset]
-    return pooled
 
 
 def _read_statuses(run):

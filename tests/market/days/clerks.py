@@ -17,7 +17,7 @@ class Clerk:
         self.blocks = {}
         """The blocks that she has yet to allocate, by the identifier under which she knows each."""
         self.is_slow = False
-        """Whether she leaves a report in doubt for tomorrow, if its trade is not due or allocated today."""
+        """Whether she leaves a report in doubt for tomorrow, if its trade is not due, allocated or cancelled today."""
         self._placed, self._cancelled = set(), set()
 
     def allocations(self):
@@ -25,6 +25,12 @@ class Clerk:
             if identifier in self.sides | self.reports and self._state(identifier) in ("matched", "linked"):
                 del self.blocks[identifier]
                 yield allocation_of(trade, identifier), self.firm, firm_of(trade.seller)
+
+    def cancellation(self, trade, role):
+        """Return her request to cancel a trade. A venue's report binds the accounts in it, and a pair the firms."""
+        identifier = next(key for key, (_, booked) in (*self.sides.items(), *self.reports.items()) if booked == trade)
+        principal = self.run.status(identifier).trade or identifier
+        return Cancel(principal, ACCOUNTS[trade.account(role) if principal in self.reports else self.firm])
 
     def answers(self, is_closing):
         """Yield her answers to doubts. At the close she also states the place of each side that still waits."""
@@ -75,4 +81,4 @@ class Clerk:
 
 
 def _can_wait(trade):
-    return trade.settlement_day and not trade.allocations
+    return trade.settlement_day and not (trade.allocations or trade.is_cancelled)

@@ -9,6 +9,7 @@ Trades with equal terms are the hard case of matching, since a side without a re
 
 from collections import Counter
 from dataclasses import dataclass, fields
+from fractions import Fraction
 from itertools import permutations
 
 FIRMS = ("a", "b", "c")
@@ -87,6 +88,8 @@ class Trade(Printed):
     allocations: tuple[int, ...] = ()
     """The quantities for the buyer's customers 1, 2 and so on."""
     charges: tuple[Charge, ...] = ()
+    is_cancelled: bool = False
+    """Whether it is cancelled on the trade date, after the firms have booked it."""
 
     @property
     def reference(self):
@@ -134,6 +137,10 @@ class Day(Printed):
     def is_funded(self):
         return all(trade.is_funded for trade in self.trades)
 
+    @property
+    def settling_trades(self):
+        return [trade for trade in self.trades if trade.is_funded and not trade.is_cancelled]
+
     def equals_of(self, trade):
         return [each for each in self.trades if each.terms == trade.terms]
 
@@ -142,20 +149,33 @@ class Day(Printed):
 
 
 def charge_payments(day):
-    """Return the change of each account's money by the charges of the funded trades, each paid once."""
+    """Return the change of each account's money by the charges of the trades that settle, each paid once."""
     changes = Counter()
-    for trade in day.trades:
-        for charge in trade.charges if trade.is_funded else ():
-            changes[trade.account(charge.payer), "cash"] -= charge.amount
-            changes[trade.payee_of(charge), "cash"] += charge.amount
+    for trade in day.settling_trades:
+        for charge in trade.charges:
+            for payer, amount in _shares_of(trade, charge):
+                changes[payer, "cash"] -= amount
+                changes[trade.payee_of(charge), "cash"] += amount
     return changes
 
 
+def _shares_of(trade, charge):
+    """Return the accounts that bear a charge, with their amounts.
+
+    Those who receive the securities share the buyer's charges pro rata, rounded down. The last bears the remainder.
+    """
+    if charge.payer == "seller":
+        return [(trade.seller, charge.amount)]
+    *others, (last, _) = trade.receipts
+    shares = [(account, int(Fraction(charge.amount * quantity, trade.quantity))) for account, quantity in others]
+    return [*shares, (last, charge.amount - sum(amount for _, amount in shares))]
+
+
 def closing_holdings(day, opening):
-    """Return each holding after all trades of a funded day have settled once. Buyers get the dividend."""
+    """Return each holding after a funded day's uncancelled trades have settled once. Buyers get the dividend."""
     holdings = Counter(opening)
     holdings.update(charge_payments(day))
-    for trade in day.trades:
+    for trade in day.settling_trades:
         for buyer, quantity in trade.receipts:
             cash = trade.cash_for(quantity)
             holdings.update({(buyer, trade.security): quantity, (trade.seller, "cash"): cash})
@@ -180,6 +200,8 @@ def _is_consistent(trade):
     if not trade.venue and len(trade.sides) < 2:
         return False
     if trade.allocations and not trade.settlement_day:  # A block is allocated before it is due.
+        return False
+    if trade.is_cancelled and (trade.allocations or not trade.settlement_day):
         return False
     for side in trade.sides.values():
         if side.books_allocations and not (trade.allocations and trade.venue and side.has_reference):
@@ -207,7 +229,7 @@ def _can_be_told_apart(equals):
     """Sides without references may take each other's counterparts. That must make no difference."""
     if len(equals) == 1:
         return True
-    if any(trade.allocations or not trade.is_funded for trade in equals):
+    if any(trade.allocations or trade.is_cancelled or not trade.is_funded for trade in equals):
         return False
     if all(side.has_reference for trade in equals for side in trade.sides.values()):
         return True

@@ -37,7 +37,15 @@ def draw(seed):
                 break
     if generator.random() < 0.2:
         day = replace(day, trades=(*day.trades, _draw_fail(generator, size + 1)))
+    if generator.random() < 0.4 and is_determinate(longer := _with_cancelled_trade(generator, day)):
+        day = longer
     return day
+
+
+def _with_cancelled_trade(generator, day):
+    trade = _draw_trade(generator, len(day.trades) + 1)
+    cancelled = replace(trade, settlement_day=1, is_cancelled=True)
+    return replace(day, trades=(*day.trades, cancelled)) if trade.is_funded else day
 
 
 def _draw_trade(generator, number):

@@ -10,6 +10,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import Cancel
 from tests.market.days.clerks import Clerk
 from tests.market.days.day import FIRMS, ROLES, SHORT, Trade, firm_of
 from tests.market.days.market import ACCOUNTS, ASSETS, announcements, founded, funding_of, report_of, sides_of
@@ -30,8 +31,10 @@ class Message(NamedTuple):
 
     @property
     def may_come_overnight(self):
-        """A venue reports on the trade date, and a block is allocated on it. Other sides can follow a record date."""
-        if self.role not in ROLES or not self.trade.settlement_day:
+        """A venue reports on the trade date, and allocations and cancellations come on it. Other sides can follow a
+        record date.
+        """
+        if self.role not in ROLES or not self.trade.settlement_day or self.trade.is_cancelled:
             return False
         return not self.trade.allocations or self.trade.sides[self.role].books_allocations
 
@@ -83,6 +86,9 @@ class Run:
             self._send_session(session, generator)
             if session or are_clerks_slow:
                 self._finish_answers(number)
+            for trade in day.trades:
+                if trade.is_cancelled and not number:
+                    self._cancel(trade)
             if day.dividend and not number:
                 self._send_messages([Message(funding_of(day))])
             for hour in 12, 18:
@@ -151,6 +157,18 @@ class Run:
                 self.log.append(f"allocate({self.instructions[step[0].instruction]})")
                 if not receipt.succeeded:
                     self.refusals.append(f"{self.log[-1]} is refused with {receipt.reason.title}")
+
+    def _cancel(self, trade):
+        """Both firms cancel a trade, and so does its venue if the trade is that venue's report."""
+        firms = {role: firm_of(trade.account(role)) for role in ROLES}
+        steps = [(self.clerks[firm].cancellation(trade, role), firm) for role, firm in firms.items()]
+        if trade.venue and steps[0][0].instruction == (report := report_of(trade)).id:
+            steps.append((Cancel(report.id, report.by), trade.venue))
+        receipts = self.world.block(*(self.world.signed(*step) for step in steps))
+        for (_, signer), receipt in zip(steps, receipts, strict=True):
+            self.log.append(f"cancel({signer}, {trade.reference.lower()})")
+            if not receipt.succeeded:
+                self.refusals.append(f"{self.log[-1]} is refused with {receipt.reason.title}")
 
     def _answer(self, is_closing):
         """Return whether any clerk had work. An answer may be refused, since an earlier one can settle its question."""

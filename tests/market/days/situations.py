@@ -26,6 +26,8 @@ SITUATIONS = {
         "a report repeats a pair",
         "a report is separate",
     ),
+    "blocks": ("with a buyer's charge that may be added",),
+    "cancelled trades": ("at a venue", "OTC", "with a charge that may be added"),
     "charges": ("by the report alone", "by one side", "by both sides", "rebate", "seller without cash", "of a block"),
     "equal trades": ("at venues", "OTC", "of both kinds", "whose sides can cross", "between other customers"),
     "fails": ("penalised", "novated"),
@@ -67,6 +69,14 @@ def count_situations(day, funded_runs, whole_run):
 
 def _of_trade(trade):
     yield "markets", trade.market
+    # A charge that only one instruction states is an added one, if another instruction has become the trade.
+    added = [charge for charge in trade.charges if trade.sides and len(charge.stated_by) == 1]
+    if trade.allocations and any(charge.payer == "buyer" for charge in added):
+        yield "blocks", "with a buyer's charge that may be added"
+    if trade.is_cancelled:
+        yield "cancelled trades", "at a venue" if trade.venue else "OTC"
+    if trade.is_cancelled and added:
+        yield "cancelled trades", "with a charge that may be added"
     for side in trade.sale, trade.purchase:
         yield "sides", _SIDES[bool(trade.venue), side.has_place, side.has_reference] if side else "none"
         if side and side.books_allocations:

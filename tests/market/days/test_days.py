@@ -1,9 +1,14 @@
-"""Seeded days pass their checks, which fail under rules version 8. ``python -m tests.market.days`` runs more."""
+"""Seeded days pass their checks, which fail under rules version 8 and on planted bugs.
+
+``python -m tests.market.days`` runs more.
+"""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.features.settlement import added_charges
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.days.checks import check
 from tests.market.days.day import Charge, Day, Side, Trade, is_determinate
@@ -36,6 +41,49 @@ def test_a_check_finds_a_fault_of_version_8_that_the_newest_rules_lack(fault):
     name, trades = FAULTS_OF_VERSION_8[fault]
     assert name in findings_in_some_order(trades, 8)
     assert findings_in_some_order(trades, NEWEST_RULES) == set()
+
+
+def pay_added_charges_of_cancelled_trades(monkeypatch):
+    def has_ended(books, identifier):
+        return not added_charges.require_instruction(books, identifier).is_open
+
+    monkeypatch.setattr(added_charges, "_have_fallen_due", has_ended)
+
+
+def leave_added_charges_with_the_block_account(monkeypatch):
+    """Each allocation then counts as an account with its own keys."""
+    monkeypatch.setattr(added_charges, "signer_of", lambda books, account: account)
+
+
+OWN_TAX = Charge("buyer", "tax", 31, ("buyer",))
+TAXED = Trade(1, "a", "b", None, Side(True, True), "sse", settlement_day=1, charges=(OWN_TAX,))
+
+
+@pytest.mark.parametrize(
+    ("plant", "trade", "situation", "line"),
+    [
+        (
+            pay_added_charges_of_cancelled_trades,
+            replace(TAXED, is_cancelled=True),
+            ("cancelled trades", "with a charge that may be added"),
+            "tax cash: 31 against 0",
+        ),
+        (
+            leave_added_charges_with_the_block_account,
+            replace(TAXED, allocations=(3, 7)),
+            ("blocks", "with a buyer's charge that may be added"),
+            "b cash: 999999969 against 1000000000",
+        ),
+    ],
+    ids=["a cancelled trade pays", "the block account pays"],
+)
+def test_the_books_find_a_planted_bug_in_added_charges(plant, trade, situation, line, monkeypatch):
+    day = Day((trade,))
+    result = check(day, NEWEST_RULES)
+    assert result.findings == {}
+    assert result.counts[situation]
+    plant(monkeypatch)
+    assert line in check(day, NEWEST_RULES).findings["books"]
 
 
 @pytest.mark.slow
