@@ -6,13 +6,13 @@ import sys
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.close_outs import income, margin
 
-CHECKS = {"income": income.check, "margin": margin.check}
+CHECKS = {"income": income.check, "paying": margin.check_paying_debtor, "failing": margin.check_failing_debtor}
 
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.market.close_outs", description=__doc__)
     parser.add_argument("--seeds", default="1..1000", metavar="FIRST..LAST")
-    parser.add_argument("--check", choices=CHECKS, help="the default is both")
+    parser.add_argument("--check", choices=CHECKS, help="the default is all")
     parser.add_argument("--rules-version", type=int, default=NEWEST_RULES)
     options = parser.parse_args()
     first, _, last = options.seeds.partition("..")
