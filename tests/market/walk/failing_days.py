@@ -1,4 +1,4 @@
-"""Seeded days full of fails in each kind of market, under the checks of ``books/cut_offs.py``.
+"""Seeded days full of fails in each kind of market, under the checks of ``books/cut_offs.py`` and ``converses.py``.
 
 The general walk seldom keeps a trade failing over a punctual cut-off. Here most trades fail, and most steps remove or
 add an obstacle. ``python -m tests.market.walk.failing_days --seeds 1000`` runs many seeds.
@@ -22,7 +22,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.contracts import PublishValue
-from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SetPriority
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, Categorised, SetPriority
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover
 from p2pledger.primitives.market.orders import Order, Power
@@ -35,6 +35,7 @@ from tests.market.market_world import BOND, CASH, ROLES, SHARE, account
 from tests.market.trading import TODAY, at, calendar, instruct, lock
 from tests.market.walk.books.cut_offs import CutOffs
 from tests.market.walk.books.records import Block
+from tests.market.walk.converses import Converses
 
 MARKETS = {
     "gross": (NettingMode.GROSS, ""),
@@ -65,7 +66,9 @@ class Days:
         self.kind = list(MARKETS)[seed % len(MARKETS)]
         self.salts = (self.random.randbytes(16) for _ in iter(int, 1))
         self.unaffirmed, self.orders = [], []
-        self.checks = CutOffs(counts, NEWEST_RULES if upgrades else rules_version)
+        self.converses = Converses(counts)
+        check_open = None if upgrades else self.converses.check_open_trade
+        self.checks = CutOffs(counts, NEWEST_RULES if upgrades else rules_version, check_open)
         self.upgrades = upgrades
         mode, central = MARKETS[self.kind]
         holdings = {name: {BOND: self.units(), CASH: 10 * self.units(), SHARE: 1_000} for name in PEOPLE}
@@ -73,7 +76,9 @@ class Days:
         world.rules_version, world.checked, world.witnessed = rules_version, False, seed % 7 == 0
         setup = [calendar(NET, by="sse", real_time=self.kind == "real time"), *self.prices(TODAY + 1)]
         if seed % 4:
-            setup.append(replace(RULES, by=SSE, calendar=NET, publishers=(_AUDITOR,)))
+            categories = (Categorised(BOND, "other_debt"),)
+            setup.append(replace(RULES, by=SSE, calendar=NET, publishers=(_AUDITOR,), securities=categories))
+        self.converses.note_operations(setup)
         world.do([*setup, AuthoriseVenue(account("broker"), SSE, False)], "sse", "auditor", "broker")
         if mode is not NettingMode.GROSS:
             world.do([PublishValue(_AUDITOR, asset_text(each), TODAY, "0.1") for each in (BOND, SHARE)], "auditor")
@@ -83,7 +88,9 @@ class Days:
         return self.random.choice((0, 0, 10, 20, 50, 100))
 
     def prices(self, day: int) -> list[PublishValue]:
-        return [PublishValue(_AUDITOR, asset_text(each), day, "0.1") for each in (BOND, SHARE)]
+        """The bond's price differs each day, and is high enough for penalties of several digits."""
+        values = {BOND: f"{day - TODAY}2345.67", SHARE: "0.1"}
+        return [PublishValue(_AUDITOR, asset_text(asset), day, value) for asset, value in values.items()]
 
     def play(self) -> list[str]:
         """Run the days, and return the findings."""
@@ -121,6 +128,9 @@ class Days:
         self.findings += self.checks.block(
             block, BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
         )
+        if not self.upgrades:  # The converses know only today's manual, and business of the first day predates it.
+            self.findings += self.converses.check_penalties(block)
+        self.converses.note_operations(operations)
 
     def person(self) -> bytes:
         return account(self.random.choice(PEOPLE))
@@ -213,7 +223,7 @@ class Days:
     )
 
 
-_UNREAD = tuple(table for table in Table if table is not Table.INSTRUCTIONS)
+_UNREAD = tuple(table for table in Table if table not in (Table.INSTRUCTIONS, Table.FAILS))
 
 
 def main() -> int:

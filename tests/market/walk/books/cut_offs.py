@@ -12,7 +12,7 @@ last cycle could have removed the obstacle then.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from p2pledger.engine.ledger.books import Books
@@ -72,7 +72,15 @@ class Fail:
 
 
 class CutOffs:
-    def __init__(self, counts: Counter[str], from_version: int = 0) -> None:
+    """``check_open`` is a further check of each due trade that is open at a cut-off, in the states around it."""
+
+    def __init__(
+        self,
+        counts: Counter[str],
+        from_version: int = 0,
+        check_open: Callable[[bytes, tuple[Books, ...]], Iterator[str]] | None = None,
+    ) -> None:
+        self._check_open = check_open
         self._counts, self._from_version = counts, from_version or Gate.RECORDED_OBSTACLES.since
         self._last_ms = 0
         self._changed_ms: dict[str, int] = {}
@@ -129,6 +137,8 @@ class CutOffs:
         for key, row in _open_trades(books, calendar.name):
             if not self._is_due(cut_off, key, row):
                 continue
+            if self._check_open:
+                yield from self._check_open(key, (cut_off.books, books))
             self._counts["cut-offs: open trades that were tried alone"] += 1
             reason = _try_alone(books, place, key, row)
             if reason is Reason.OK and _try_alone(cut_off.books, place, key, cut_off.books.row(InstructionRow, key)):
