@@ -253,6 +253,8 @@ def test_two_firms_that_give_a_deal_one_key_settle_it_once(tmp_path, sellers_rou
             settle_request(ledger, request, other)
         assert ledger.holdings(B)[BOND] == before + 5 * count
 
+        for posted in ledger.drafts(B):  # The buyer's posting of the settled deal would pass for a rival of the next.
+            ledger.decline(posted.id, by=B)
         assert code_of(ledger.request_approval, steps[:1], once="T-2", deadline="6d") == "usage"
         settle_request(ledger, ledger.request_approval(steps, once="T-2"), B)
         assert ledger.holdings(B)[BOND] == before + 10 * count
@@ -312,3 +314,33 @@ def test_a_requests_key_reaches_a_deals_draft_with_another_key(tmp_path):
         with sync.connect(directory_of(cluster, tmp_path / B, B)) as own, suppress(P2PLedgerError):
             settle_request(ledger, own.request_approval([own.draft("trade", **trade, once="D-1")], once="T-1"), A)
         assert ledger.holdings(B)[BOND] == before + 5
+
+
+@pytest.mark.parametrize("keys", [(), ("A-1", "B-1")])
+def test_a_plain_trade_that_both_firms_draft_settles_once(tmp_path, keys):
+    trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
+    with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
+        ledger = cluster.ledger()
+        before = ledger.holdings(B)[BOND]
+        sellers, buyers = (ledger.draft("trade", **trade, **({"once": keys[at]} if keys else {})) for at in (0, 1))
+        first = ledger.post(sellers, by=A)
+        assert code_of(ledger.post, buyers, by=B) == "already_booked"
+        second = ledger.post(buyers, by=B, separate=True)  # As when both post at the same moment.
+        assert code_of(ledger.sign_posted, first.id, by=B) == "already_booked"
+        assert code_of(ledger.sign_posted, second.id, by=A) == "already_booked"
+        ledger.decline(second.id, by=B)
+        assert ledger.sign_posted(first.id, by=B).status == "executed"
+        assert ledger.holdings(B)[BOND] == before + 5
+
+
+@pytest.mark.parametrize(("decliner", "reason"), [(A, "draft_ended"), ("broker-3", "ok")])
+def test_a_signer_who_declines_a_posting_voids_its_files(cluster, tmp_path, decliner, reason):
+    if cluster.genesis.rules < 10:
+        pytest.skip("these rules have no stamps")
+    ledger, price = cluster.ledger(), f"{70 + len(reason)} {CASH}"
+    draft = ledger.draft("trade", seller=A, buyer=B, security=BOND, quantity=1, price=price)
+    for _ in range(2):
+        ledger.decline(ledger.post(draft, by=decliner).id, by=decliner)
+    again = ledger.post(draft, by=A)
+    assert ledger.submit(ledger.sign(draft)).reason.title == reason
+    assert ledger.sign_posted(again.id, by=B).status == "executed"

@@ -69,6 +69,23 @@ def test_an_expired_transaction_is_looked_up_in_the_blocks(cluster, pay, is_sent
     assert (repeat.values["is_repeat"], received) == (is_sent, 40)
 
 
+def test_a_repeat_after_a_split_does_not_move_the_new_units(p2pledger):
+    share = "DE0007164600@CSDC"
+    with sync.Cluster(1, seed=7, processes=False, index=False, start="2031-03-04") as cluster:
+        ledger = cluster.ledger()
+        ledger.market.define(asset=share, kind="security", decimals=0, issuer="broker-8", name="Share").check()
+        ledger.market.issue(asset=share, target="broker-1", amount=1_000).check()
+        split = {"kind": "split", "outturns": f"{share},1,10,0", "record_day": "2031-03-04"}
+        ledger.market.announce_reorganisation(by="broker-8", asset=share, **split).check()
+        words = "tx", "transfer", "broker-1", "broker-2", share, 50, "--json", "-d", cluster.directory
+        with timing_out(is_sent=False):
+            p2pledger(*words)
+        cluster.fast_forward("2d")
+        assert p2pledger(*words).values["code"] == "interrupted_earlier"
+        assert ledger.holdings("broker-1")[share] == 100
+        assert p2pledger(*words, "--once", "checked").code == 0
+
+
 def test_next_months_payment_is_not_taken_for_a_repeat(cluster, pay):
     with timing_out(is_sent=True):
         pay()

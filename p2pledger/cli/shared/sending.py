@@ -280,6 +280,7 @@ async def _finish_interrupted(
 
     ``new`` is the transaction that this run would send, and ``keypairs`` would sign it.
     """
+    from p2pledger.client.api.checks.void_drafts import find_later_reorganisation
     from p2pledger.client.api.sending.disclosures import is_disclosure, restrictive_orders
     from p2pledger.primitives.chain.transactions import SignedTransaction
     from p2pledger.primitives.chain.validity import has_expired, validity_text
@@ -327,6 +328,13 @@ async def _finish_interrupted(
     if first.open_until and not has_other_signer:
         return await _describe(client, body, first)
     echo(f"it had no effect: {Reason(first.code).title}")
+    if event := await find_later_reorganisation(client, body):
+        raise InvalidInput(
+            f"the interrupted command may be older than {event}",
+            why="its quantities would now count the new units",
+            hint=f"Check them. {command.how_to_start_anew}",
+            code="interrupted_earlier",
+        )
     return None
 
 

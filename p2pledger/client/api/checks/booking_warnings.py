@@ -96,6 +96,27 @@ def require_no_equal_posting(operations: Sequence[Operation], own: Iterable[Draf
             raise InvalidInput(what, why="both could settle", hint=_SEPARATE_HINT, code="already_booked")
 
 
+def require_no_crossed_posting(operations: Sequence[Operation], poster: bytes, lines: Iterable[DraftLine]) -> None:
+    """Raise InvalidInput ``already_booked`` if another account has an open draft of the same operations.
+
+    Two firms that both draft their trade would otherwise settle it twice. Their keys tell nothing apart, since each
+    chooses its own. But an equal key lets only one of the drafts settle.
+    """
+    digest, key = _identity(operations)
+    crossed = {}
+    for line in lines:
+        if line.operations and line.by != poster:
+            other = [decode_operation(bytes.fromhex(each)) for each in line.operations]
+            other_digest, other_key = _identity(other)
+            is_same_draft = isinstance(other[-1], StampDraft) and other[-1] == operations[-1]
+            if other_digest == digest and not is_same_draft:
+                crossed[line.id] = other_key
+    if crossed and not (key and key in crossed.values()):
+        what = f"the equal draft {min(crossed).hex()} of another party is still open"
+        hint = f"Decline one of the two, and sign the other. {_SEPARATE_HINT}"
+        raise InvalidInput(what, why="both could settle", hint=hint, code="already_booked")
+
+
 def _identity(operations: Sequence[Operation]) -> tuple[bytes, bytes]:
     """Return a draft's digest without its salts and date, and its idempotency key."""
     stamp = operations[-1]

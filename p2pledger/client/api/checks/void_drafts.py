@@ -57,13 +57,16 @@ async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
 async def find_later_reorganisation(client: SharedReads, body: Transaction) -> str:
     """Return the description of a reorganisation of a transaction's assets that may be newer than it, or "".
 
-    A transaction is dated by its ``valid_until``, so one with an unusually short validity looks older than it is.
+    Without a stamp it is dated by its ``valid_until``, so one with an unusually short validity looks older than it is.
     """
     reorganised_ms, event = await _fetch_last_reorganisation(client, body.operations)
-    return event if reorganised_ms and await _fetch_made_ms(client, body.valid_until) < reorganised_ms else ""
+    return event if reorganised_ms and await _fetch_made_ms(client, body) < reorganised_ms else ""
 
 
-async def _fetch_made_ms(client: SharedReads, valid_until: int) -> int:
+async def _fetch_made_ms(client: SharedReads, body: Transaction) -> int:
+    stamp, valid_until = body.operations[-1], body.valid_until
+    if isinstance(stamp, StampDraft):
+        return stamp.made_ms
     if is_deadline(valid_until):
         return first_valid_ms(valid_until) if is_long_lived(valid_until) else valid_until - 1_000 * CALL_VALIDITY_S
     return await fetch_block_time_ms(client, max(0, valid_until - client.genesis.parameters.replay_window))

@@ -13,6 +13,8 @@ from datetime import timedelta
 from functools import partial
 
 from p2pledger.client.api.checks.booking_warnings import (
+    encode_deals,
+    require_no_crossed_posting,
     require_no_equal_posting,
     require_no_rival,
     require_no_unattributed,
@@ -33,6 +35,7 @@ from p2pledger.client.api.preparing.references import resolve_identifier
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.client.api.sending.signing import keys_for
 from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
@@ -187,6 +190,8 @@ class PostedDrafts:
         await self._read_with_retry(partial(require_usable, self.client, draft, "posting"))
         if not separate:
             require_no_equal_posting(body.operations, [line for line in lines if line.by == by])
+            if not encode_deals(body.operations):
+                require_no_crossed_posting(body.operations, by, lines)
             await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
         requested = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
@@ -214,6 +219,12 @@ class PostedDrafts:
         """Refuse a deal that the signer may have booked. The poster's own similar bookings are other deals."""
         require = require_no_unattributed if by == draft.line.by else require_no_rival
         await self._read_with_retry(partial(require, self.client, draft.operations, by))
+        if draft.operations and not encode_deals(draft.operations):  # The bookings compare the others.
+            try:
+                require_no_crossed_posting(draft.operations, draft.line.by, (await self._fetch_drafts(by))[0])
+            except RequestFailed as error:
+                if error.code != "not_entitled":
+                    raise
 
     async def sign(self, identifier: bytes, by: bytes, *, separate: bool = False) -> PostedDraft:
         """Sign for an account, and execute the draft if no other signature is missing."""

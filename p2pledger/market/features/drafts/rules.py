@@ -28,6 +28,7 @@ from p2pledger.market.features.drafts.stamps import (
     key_claims,
     key_owners,
     require_unsettled,
+    void_files,
 )
 from p2pledger.market.features.idempotency.rules import HeldKey, require_free_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -333,7 +334,7 @@ class DeclineDraftRule:
     who may     the account that posted the draft, or one whose signature it needs
     signed by   by
     needs       an open draft that has not settled by another route
-    changes     the draft ends, with the reason
+    changes     the draft ends, with the reason; if it has a stamp and needs by, its files can no longer settle
     refuses     unknown_draft, draft_ended
     """
 
@@ -348,6 +349,8 @@ class DeclineDraftRule:
         if with_other_routes(books, row).status is DraftStatus.EXECUTED:
             raise Refused(Reason.DRAFT_ENDED, "executed")
         self._observer.on_decline(books, block, operation.draft, row)
+        if row.codes[-1] == StampDraft.code and operation.by in row.asked:
+            void_files(books, block, [*map(decode_operation, row.operations)])
         row = replace(row, status=DraftStatus.DECLINED, ended_by=operation.by, reason=operation.reason)
         _end(books, block, operation.draft, row)
 

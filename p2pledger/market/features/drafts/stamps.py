@@ -14,6 +14,9 @@ key files then make drafts of which only one settles, while a buyer still uses u
 call's key is its first signer's, so each signer's key is also held against a call with exactly the draft's operations.
 A stamp without an author holds the key in this last way only, so the steps of one approval request can share a key.
 
+A signer who declines a posting also takes back its signature on any file of that draft. The draft can still be posted
+again, since a posting collects new signatures.
+
 The salt is random also with a key, so that nobody can guess a draft's hash and ask whether it has settled.
 
 The stamp comes last so that it sees every asset that the operations have read. A rule must read an asset before it
@@ -43,6 +46,7 @@ from p2pledger.primitives.market.drafts import (
     ExecuteDraft,
     StampDraft,
     encode_operations,
+    executes_stored_operations,
     without_stamp,
 )
 from p2pledger.primitives.names import asset_text
@@ -56,6 +60,8 @@ from p2pledger.primitives.text.dates import DAY_MS
 class SettledDraft(PartRow):
     """A stamped draft that has settled, keyed by the hash of its operations. It is kept until the stamp expires, and
     with an idempotency key until each draft has expired that was made within the key's lifetime.
+
+    Under ``_declined_identity``, it records the transaction by which a signer has declined the draft.
     """
 
     table: ClassVar[Table] = Table.DRAFTS
@@ -75,7 +81,7 @@ class StampDraftRule:
                 date at most 60 days ago and one day ahead; no mandatory reorganisation since then of an asset that the
                 operations use; with by, an idempotency key that neither it nor the group of joint owners has used; a
                 key that no joint owner has used for the same operations; with a key, a date within key_days and the
-                key's lifetime unless the key begins with "ref:"
+                key's lifetime unless the key begins with "ref:"; as a file, no posting that a signer has declined
     changes     the draft has settled, and holds the key; the record's deletion is scheduled
     refuses     (already_done), bad_draft, draft_ended, key_reused
     """
@@ -110,6 +116,9 @@ class StampDraftRule:
         *others, last = operations = books.signed.transaction.operations
         if not others or last != operation or any(isinstance(each, StampDraft) for each in others):
             raise Refused(Reason.BAD_DRAFT, "one stamp follows the draft's other operations")
+        is_file = not executes_stored_operations(operations)
+        if is_file and books.row(SettledDraft, SettledDraft.key(_declined_identity(operations))):
+            raise Refused(Reason.DRAFT_ENDED, "a signer has declined its posting")
         identity, until_ms = _identity(operations), operation.expires_ms
         held_keys = tuple(
             [HeldKey.key_of(books, owner, operation.idempotency_key, content) for owner, content in claims]
@@ -166,6 +175,21 @@ def require_unsettled(books: Books, operations: Sequence[Operation]) -> None:
     """Refuse with ``already_done``, naming the transaction, if these are the operations of a settled draft."""
     if row := find_settled(books, operations):
         raise Refused(Reason.ALREADY_DONE, row.transaction.hex())
+
+
+def void_files(books: Books, block: BlockContext, operations: Sequence[Operation]) -> None:
+    """Keep the signed files of a declined draft from settling."""
+    stamp = operations[-1]
+    # A postdated stamp would keep the row for ever, and no client signs one.
+    if books.signed and isinstance(stamp, StampDraft) and stamp.made_ms <= block.time_ms + DAY_MS:
+        identity = _declined_identity(operations)
+        if books.row(SettledDraft, SettledDraft.key(identity)) is None:
+            books.put(SettledDraft, SettledDraft.key(identity), SettledDraft(books.signed.id, ()))
+            schedule(books, stamp.expires_ms + 1, DueKind.DRAFT_EXPIRY, identity)
+
+
+def _declined_identity(operations: Sequence[Operation]) -> bytes:
+    return tagged_hash(POSTED_DRAFT_TAG, b"declined" + _identity(operations))
 
 
 def _identity(operations: Sequence[Operation]) -> bytes:
