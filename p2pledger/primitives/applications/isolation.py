@@ -14,9 +14,9 @@
 RecursionError is therefore an ordinary exception of a method. MemoryError is not, since only this node may have met it.
 The file is compiled so that each ``try`` and ``with`` records one before it can be handled.
 
-Recursion in C has a separate limit (``native_stack.py``). Only endless recursion reaches it, as in a comparison of
-lists that contain themselves. That takes long, and the error's text depends on the build. So it uses all steps of a
-metered run, which then fails even if it handles the error.
+Recursion in C has a separate limit (``native_stack.py``). In a block only endless recursion reaches it, as in a
+comparison of lists that contain themselves. That takes long, and the error's text depends on the build. So it uses all
+steps of a metered run, which then fails even if it handles the error. Trials and queries have an ordinary stack.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ import decimal
 import functools
 import itertools
 import operator
+import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import FrameType, ModuleType
@@ -54,6 +55,7 @@ MAX_CALL_DEPTH: Final = 50
 _DEPTH_GUARD: Final = "__p2pledger_depth__"
 _MEMORY_GUARD: Final = "__p2pledger_memory__"
 _OVERFLOW_GUARD: Final = "__p2pledger_overflow__"
+_STACK_OVERFLOW: Final = re.compile(r"Stack overflow \(used -?\d+ kB\)")
 _CHAIN_GUARD: Final = "__p2pledger_chain__"
 """It is ``islice``. A generator that is resumed from C checks the limit on recursion with either core."""
 _VERSION_MARK: Final = "__p2pledger_version__"
@@ -173,11 +175,10 @@ def execute_file(source: bytes, path: str, module: ModuleType, import_own: OwnIm
     if is_metered:
         add_guards(tree)
     for node in list(ast.walk(tree)):
+        if is_metered:
+            _record_errors_in(node)
         if isinstance(node, ast.Try | ast.TryStar | ast.With):
-            handlers = [_handler_of("MemoryError", _MEMORY_GUARD)]
-            if is_metered:
-                handlers.append(_handler_of("RecursionError", _OVERFLOW_GUARD))
-            node.body = [ast.Try(node.body, handlers, [], [])]
+            node.body = _recording_errors(node.body, is_metered=is_metered)
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             node.body.insert(ast.get_docstring(node) is not None, ast.Expr(_call_of(_DEPTH_GUARD)))
         elif isinstance(node, ast.Lambda):
@@ -218,6 +219,29 @@ def _call_of(name: str, *arguments: ast.expr) -> ast.Call:
     return ast.Call(ast.Name(name, ast.Load()), list(arguments), [])
 
 
+def _record_errors_in(node: ast.AST) -> None:
+    """Guard the places besides a statement's body from which a handler, also a library's, could catch an error."""
+    match node:
+        case ast.FunctionDef():
+            start = int(ast.get_docstring(node) is not None)
+            node.body[start:] = _recording_errors(node.body[start:])
+        case ast.Try() | ast.TryStar() if node.finalbody:
+            node.orelse = _recording_errors(node.orelse)
+            for handler in node.handlers:
+                handler.body = _recording_errors(handler.body)
+        case ast.With():
+            for item in reversed(node.items[1:]):
+                node.body = [ast.With([item], _recording_errors(node.body))]
+            del node.items[1:]
+
+
+def _recording_errors(body: list[ast.stmt], *, is_metered: bool = True) -> list[ast.stmt]:
+    handlers = [_handler_of("MemoryError", _MEMORY_GUARD)]
+    if is_metered:
+        handlers.append(_handler_of("RecursionError", _OVERFLOW_GUARD))
+    return [ast.Try(body, handlers, [], [])] if body else []
+
+
 def _handler_of(error: str, guard: str) -> ast.ExceptHandler:
     """Return a handler that calls a guard, and raises the error again."""
     return ast.ExceptHandler(ast.Name(error, ast.Load()), None, [ast.Expr(_call_of(guard)), ast.Raise()])
@@ -245,7 +269,7 @@ def _record_memory_error() -> None:
 
 def _charge_stack_overflow() -> None:
     """Use all steps of the run, if the RecursionError that is being handled is that of the thread's stack."""
-    if (meter := active_meter()) and str(sys.exception()).startswith("Stack overflow"):  # Only its text tells.
+    if (meter := active_meter()) and _STACK_OVERFLOW.match(str(sys.exception())):  # Only its text tells.
         meter.left = -1
 
 
