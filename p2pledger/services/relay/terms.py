@@ -92,7 +92,9 @@ def terms_text(terms: CrossTerms, labels: Mapping[bytes, str], names: Mapping[by
         lines.append(f"On {escape_invisible(labels.get(part.ledger, 'an unknown ledger'))} ({part.ledger.hex()[:16]}):")
         lines += [f"  {leg_text(leg, known)}" for leg in part.legs]
         if part.as_of_ms:
-            lines.append(f"  in the units of {time_text(part.as_of_ms)}; a later split or merger bars the earmark")
+            lines.append(
+                f"  in the units of {time_text(part.as_of_ms)}; a later split, merger or ex-date bars the earmark"
+            )
         if part.calendar:
             lines.append(f"  only while calendar {escape_invisible(part.calendar)} is open")
         refusers = [*(account for leg in part.legs for account in (leg.deliverer, leg.receiver)), *part.refusers]

@@ -111,4 +111,4 @@ def test_a_trade_across_ledgers_cannot_buy_a_dividend_that_has_gone_ex():
     ex = ledgers.sale(a, b, asset=SHARE).earmark(a.hash)
     for earmark in ex, replace(ex, as_of_ms=0):
         assert "ex-dividend" in a.refuse("bad_trade", earmark, "alice")
-    a.earmark(cum)
+    a.refuse("late", cum.earmark(a.hash), "alice")  # As for a draft: a seller who agrees now expects the dividend.

@@ -35,7 +35,13 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.retired import remember
-from p2pledger.market.conditions.trades import TradeDescription, TradeLeg, check_trade, ex_actions
+from p2pledger.market.conditions.trades import (
+    TradeDescription,
+    TradeLeg,
+    check_trade,
+    ex_actions,
+    require_current_price,
+)
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.cross_ledger.light_client import accept_header, proved_row, require_live
 from p2pledger.market.features.cross_ledger.packing import VOTE_ROWS
@@ -45,6 +51,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move, validate_with_guards
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.cross_ledger import (
     MAX_TERM_MS,
     Earmark,
@@ -82,7 +89,8 @@ class EarmarkRule:
     signed by   the deliverers
     needs       no vote yet; a deadline within the next 30 days; an open calendar; a live link to each other ledger,
                 with room under its caps; legs that could settle now, within the receivers' trust limits; no mandatory
-                reorganisation of their assets since as_of_ms
+                reorganisation of their assets since as_of_ms; from rules version 10 on, no ex-date or end of a coupon's
+                record date since then
     changes     the units move from free to pledged; the receivers' holder places and trust limits are reserved; the
                 vote is earmarked
     refuses     wrong_ledger, bad_trade, already_voted, deadline_passed, unknown_calendar, too_early, late,
@@ -148,6 +156,8 @@ def _set_aside(
     if any(action.ex_ms <= (operation.as_of_ms or block.time_ms) for _, action in ex_actions(books, block, asset)):
         # The receiver signs nothing here, so it cannot be made to owe the dividend.
         raise Refused(Reason.BAD_TRADE, "ex-dividend: earmark after the record date")
+    if block.has(Gate.COUPONS_OUTDATE_PRICES):
+        require_current_price(books, block, asset, operation.as_of_ms)
     consents = dict.fromkeys((deliverer, receiver), code)  # The receiver agrees on the other ledger.
     check_trade(books, block, TradeDescription([TradeLeg(deliverer, receiver, asset, amount)], consents))
     spot = spot_of(trade, number)

@@ -136,6 +136,25 @@ def test_income_of_an_earlier_record_date_stays_with_the_deliverer():
     assert has(a, DAVE) == {SHARE: 10}
 
 
+@pytest.mark.parametrize("days", [1.01, 4], ids=["recorded", "paid"])
+@pytest.mark.parametrize("kind", [ActionKind.INTEREST, ActionKind.DIVIDEND])
+def test_the_second_mover_cannot_keep_income_that_the_price_includes(kind, days):
+    a, b = linked()
+    day = a.now_ms // DAY_MS
+    income = AnnounceAction(account("issuer"), bytes(16), kind, BOND, 1, CASH, 1, day, day + 1)
+    a.do(income, "issuer", "csdc")
+    a.do(FundAction(income.id, CASH, circulating(a.books, BOND)), "issuer")
+    terms, cash = sale(a, b, deadline_ms=a.now_ms + 9 * DAY_MS), b.free("bob", CASH)
+    b.earmark(terms)
+    a.pass_days(days)
+    a.refuse("late", terms.earmark(a.hash), "alice")
+    a.do(terms.refusal(a.hash, BOB), "bob")
+    relay(a, b, terms.id)
+    assert (b.status(terms), b.free("bob", CASH)) == ("returned", cash)
+    assert check_invariants(a.version) == check_invariants(b.version) == []
+    a.earmark(sale(a, b))
+
+
 def test_caps_places_and_trust_limits_follow_a_split():
     a, b = linked()
     a.enact(b.link(caps=(AssetCap(SHARE, 15),)))
