@@ -609,6 +609,9 @@ AFTER_USED_IDENTIFIER: Final = {
 No hint advises a new salt, because the same business would then be entered twice.
 """
 
+AFTER_OLD_PRICE: Final = "Its price includes a dividend or coupon that the buyer may not get. Agree new terms"
+"""The hint for ``late`` if an ex-date has outdated a price."""
+
 ABOUT_TASKS: Final = {
     "cover": "an instruction that is not covered in time is retried on each business day, until the date shown",
     "cast_ballot": (

@@ -20,7 +20,7 @@ from functools import wraps
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NoReturn, TextIO
 
-from p2pledger.cli.layout import AFTER_REFUSAL, AFTER_USED_IDENTIFIER
+from p2pledger.cli.layout import AFTER_OLD_PRICE, AFTER_REFUSAL, AFTER_USED_IDENTIFIER
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
 from p2pledger.cli.unfinished import current_command, running
@@ -123,6 +123,8 @@ def print_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str
     hint = AFTER_REFUSAL.get(Reason(code).title, otherwise)
     if code == Reason.IDENTIFIER_USED:
         hint = AFTER_USED_IDENTIFIER.get(operation.replace("-", "_"), hint)
+    elif code == Reason.LATE and rule.startswith("priced before the ex-date"):
+        hint = AFTER_OLD_PRICE
     elif rule == NEEDED_EARLIER:
         hint = NEEDED_EARLIER_HINT
     echo(f"  next:  {hint}")

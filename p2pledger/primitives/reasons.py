@@ -91,7 +91,7 @@ class Reason(IntEnum):
     UNKNOWN_CALENDAR = 52, "The calendar does not exist."
     BAD_CALENDAR = 53, "The calendar's name, one of its days, or the order of its times is not valid."
     BAD_VALUE_DATE = 54, "The settlement date is before the trade date, too far in the past, or not a business day."
-    LATE = 55, "The cut-off of the settlement date has passed."
+    LATE = 55, "The cut-off of the settlement date has passed, or an offer or a price is out of date."
     TOO_EARLY = 56, "The settlement date has not been reached, or the market has not opened yet."
     SELF_TRADE = 57, "Both sides of a trade are the same account, party or asset."
     BAD_LEGS = 58, "The legs are out of sequence, incomplete, or different from the affirmed ones."

@@ -302,3 +302,8 @@ def test_a_refused_early_lock_names_the_option_for_the_agreement(capsys: pytest.
 def test_what_to_do_next_is_said_of_reasons_that_there_are() -> None:
     # A hint for a reason that there is not would never be seen.
     assert set(AFTER_REFUSAL) <= {reason.title for reason in Reason}
+
+
+def test_an_old_price_is_not_answered_with_a_later_date(capsys):
+    print_refusal(Reason.LATE, "priced before the ex-date of CND100000017@CSDC", "transfer")
+    assert capsys.readouterr().err.endswith("Agree new terms\n")
