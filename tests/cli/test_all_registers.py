@@ -70,5 +70,5 @@ def test_one_command_withdraws_the_payment_in_every_register(cluster, run):
 def test_a_salt_corrects_the_payment_in_every_register(cluster, run):
     assert [run(f"{DIVIDEND} --amount {amount} --salt {'5' * 32}").code for amount in (2, 3)] == [0, 0]
     assert [[each.amount for each in actions_of(cluster.ledger(), x)] for x in (HERE, THERE)] == [[300], [300]]
-    tender = f"--kind tender --asset {HERE} --outturns {CASH},5,1 --units 0 --record-date 2031-03-10 --all-registers"
+    tender = f"--kind tender --asset {HERE} --outturns {CASH},5,1 --units all --record-date 2031-03-10 --all-registers"
     assert run(f"asset action reorganise --by broker-3 {tender}").values["code"] == "usage"

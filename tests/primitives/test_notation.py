@@ -22,7 +22,7 @@ from p2pledger.primitives.market.parties import SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.notation import operations as t
 from p2pledger.primitives.notation.descriptions import describe_expected
-from p2pledger.primitives.notation.parser import parse_field, parse_operation
+from p2pledger.primitives.notation.parser import parse_field, parse_operation, single_value_parser
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import schemas as f
@@ -298,7 +298,7 @@ def test_a_plain_integer_is_whole_units_in_commands_or_refused(
     assert heard == []
     with pytest.raises(InvalidInput, match="5000 is an ambiguous amount"):
         read("5000", whole_units=False)
-    assert read("0", whole_units=True) == 0
+    assert read("any" if name == "most_amount" else "0", whole_units=True) == 0
 
 
 def test_unlimited_values_are_written_as_all_or_any() -> None:
@@ -307,15 +307,31 @@ def test_unlimited_values_are_written_as_all_or_any() -> None:
     quantity = next(field for field in Order.form if field.name == "quantity")
     assert parse_field(quantity, "all", names, asset=CASH) == 0
     assert (t.format_value(quantity, 0, names, asset=CASH), heard) == ("all", [])
-    assert parse_field(quantity, "0", names, asset=CASH) == 0
-    assert heard == ["quantity: 0 was taken as all"]
     until = next(field for field in Order.form if field.name == "expires_ms")
     assert (parse_field(until, "never", names), t.format_value(until, 0, names)) == (0, "never")
     assert parse_field(Day("maturity", zero="none"), "None", names) == 0
-    assert len(heard) == 1
+    assert not heard
     most = next(field for field in SetPermission.form if field.name == "most_amount")
     assert (parse_field(most, "any", names), parse_field(most, "105,025 units", names)) == (0, 105_025)
     assert describe_expected(most) == "a number of smallest units such as '105025 units', or any"
+
+
+@pytest.mark.parametrize("zero", [0, 0.0, "0", "00", "0.00", " 0", "0 units"], ids=repr)
+def test_a_written_zero_never_means_all_or_no_limit(zero) -> None:
+    names = Names({}, {CASH: 2})
+    unlimited = {
+        f"{f.operation_name(kind)}.{field.name}": field
+        for kind in OPERATIONS.values()
+        for field in kind.form
+        if getattr(field, "zero", "") in ("all", "any")
+    }
+    assert {"order.quantity", "cancel_options.quantity", "announce_reorganisation.units"} < unlimited.keys()
+    for field in unlimited.values():
+        assert parse_field(field, field.zero, names, asset=CASH) == 0
+        with pytest.raises(InvalidInput, match="cannot be 0"):
+            parse_field(field, zero, names, asset=CASH)
+        with pytest.raises(InvalidInput, match="cannot be 0"):
+            single_value_parser(field, names)(zero, CASH)
 
 
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=f.operation_name)

@@ -86,7 +86,7 @@ EXERCISE = {**COMMON, "kind": "exercise", "outturns": f"{OTHER},1,1"}
         ("announce_action", {**COUPON, "days": 1, "year_days": 2}, "rate", {"rate": "0%"}),
         ("announce_reorganisation", EXERCISE, "price", {"price": "0"}),
         ("announce_reorganisation", EXERCISE, "price", {"outturns": f"{CASH},1,1"}),
-        ("announce_reorganisation", {**COMMON, "kind": "tender", "outturns": f"{CASH},9,1"}, "units", {"units": "0"}),
+        ("announce_reorganisation", {**COMMON, "kind": "tender", "outturns": f"{CASH},9,1"}, "units", {"units": "all"}),
         ("grant_options", {**GRANT, "months": 48, "money": CASH}, "price", {"price": "0"}),
         ("grant_options", {**GRANT, "months": 48, "kind": "option_iso"}, "price", {"kind": "rsu"}),
         ("grant_options", {**GRANT, "kind": "rsu"}, "months", {"months": 0}),

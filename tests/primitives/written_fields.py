@@ -58,9 +58,9 @@ def written_fields(kind, rng, parties, assets):
             case AssetName():
                 return rng.choice(assets)
             case Amount() if field.counted:
-                return rng.choice(["0", "25 units", "1,000 units", "150 units"])
+                return rng.choice([field.zero or "0", "25 units", "1,000 units", "150 units"])
             case Amount():
-                return rng.choice(["0", "25", "1,000", "150 units"])
+                return rng.choice([field.zero or "0", "25", "1,000", "150 units"])
             case Blob():
                 return rng.randbytes(max(field.least, 1)).hex()
         return format_value(field, form_values.value(field, rng), Names())

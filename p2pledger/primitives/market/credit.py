@@ -12,7 +12,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command, Work
-from p2pledger.primitives.schema.schemas import Operation, within
+from p2pledger.primitives.schema.schemas import Operation, within, zero_is
 
 
 class LimitKind(IntEnum):
@@ -142,8 +142,8 @@ class ReleaseUnits(Operation):
     venue: Account
     """The venue to which the units are committed."""
     asset: AssetName
-    amount: Amount = 0
-    """The amount to release. 0 releases as much as possible."""
+    amount: Annotated[Amount, zero_is("all")] = 0
+    """The amount to release. `all` releases as much as possible."""
 
 
 CREDIT_OPERATIONS: Final = (SetLimit, EndLimit, CommitUnits, ReserveUnits, ReleaseUnits)

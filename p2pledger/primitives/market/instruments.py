@@ -62,8 +62,8 @@ class Describe(Operation):
     """Sets the reference data of an asset, and leaves it suspended. Signed by ``by``, its depository, and by its
     issuer.
 
-    ``mic`` is empty if the asset is not listed. An ``issue_size`` of 0 is unlimited, and a ``maturity_day`` of 0 means
-    no maturity. ``documents`` are the hashes of the legal documents.
+    ``mic`` is empty if the asset is not listed. The ``issue_size`` `any` is unlimited, and a ``maturity_day`` of 0
+    means no maturity. ``documents`` are the hashes of the legal documents.
     """
 
     code: ClassVar[int] = 37

@@ -39,8 +39,8 @@ class Order(Operation):
     """Issues a regulatory order over the holdings of a party, an account or everybody. Signed by two regulators.
 
     The scope is a party (with all of its accounts) or an account, in one asset or, if none is named, in all. Without a
-    party or account, it covers all holders of the asset. A ``quantity`` of 0 means everything. ``consumes`` lists the
-    buckets from which the quantity is taken, in order; if it is empty, all buckets are used in numerical order.
+    party or account, it covers all holders of the asset. The ``quantity`` `all` is encoded as 0. ``consumes`` lists
+    the buckets from which the quantity is taken, in order; if it is empty, all buckets are used in numerical order.
     """
 
     code: ClassVar[int] = 80

@@ -237,7 +237,7 @@ class SetPermission(Operation):
 
     The scope is the ``operations`` (codes) on assets of ``register`` whose CFI begins with ``instrument_class``. The
     permission applies to ``role`` and ``party``, where given, from ``from_ms`` to ``until_ms``. It allows amounts up to
-    ``most_amount``, or denies amounts above it (0: any amount).
+    ``most_amount``, or denies amounts above it (`any`: every amount).
     """
 
     code: ClassVar[int] = 35

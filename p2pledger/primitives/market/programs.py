@@ -10,7 +10,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
-from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, within
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation, SchemaRecord, within, zero_is
 
 ADDRESS_BYTES: Final = 20
 DEFAULT_GAS: Final = 1_000_000
@@ -180,8 +180,8 @@ class SweepProgram(Operation):
     program: Account
     """The program's account."""
     asset: AssetName
-    amount: Amount = 0
-    """The amount to move. 0 moves all free units that no regulatory order holds."""
+    amount: Annotated[Amount, zero_is("all")] = 0
+    """The amount to move. `all` moves the free units that no regulatory order holds."""
 
 
 PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (

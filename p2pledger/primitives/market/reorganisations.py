@@ -88,8 +88,8 @@ class AnnounceReorganisation(Operation):
     """The assets that holders receive; in a split or stock dividend, the asset itself. An entry needs its fraction
     price if its ratio makes fractions. Its option may be omitted.
     """
-    units: Annotated[int, fields.Amount("units", of="asset")] = 0
-    """The units that a partial call repays, or the most that a tender accepts (0 for all). Required for both."""
+    units: Annotated[int, fields.Amount("units", of="asset", zero="all")] = 0
+    """The units that a partial call repays, or the most that a tender accepts. Required for both."""
     min_units: Annotated[int, fields.Amount("min_units", of="asset")] = 0
     """The minimum number of units for a tender. The tender lapses if fewer are tendered."""
     money: Annotated[AssetName, OPTIONAL] = b""

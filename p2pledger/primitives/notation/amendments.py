@@ -102,7 +102,7 @@ def _require_some_term(kind: type[Any], fields: Mapping[str, PlainValue], kept: 
             raise InvalidInput(
                 "the amendment names no term",
                 why=f"it would keep {', '.join(in_force)}",
-                hint="Name the terms to change. To remove a term, give it an empty value or 0",
+                hint="Name the terms to change. To remove a term, give it an empty value or 0, or 'any' for a limit",
                 code="missing_field",
             )
 

@@ -56,7 +56,7 @@ def _check_reorganisation(terms: AnnounceReorganisation, fields: _Written, decim
         hint = "Give the subscription price and its money, or a price of 0"
         raise _missing("price", "holders of the rights would get the new units for nothing", hint)
     if terms.kind is kinds.TENDER and "units" not in fields:
-        hint = "Give the most units to buy, or 0 for all"
+        hint = "Give the most units to buy, or 'all'"
         raise _missing("units", "the offeror would have to buy every unit that is tendered", hint)
 
 

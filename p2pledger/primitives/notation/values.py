@@ -109,6 +109,7 @@ _INVISIBLE_PATTERN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 _DISTANT_DAY_PATTERN: Final = re.compile(r"day\+([0-9]{7,10})")
 """A day after the year 9999, which has no date."""
 _UNITS_SUFFIX: Final = " units"
+_UNLIMITED_WORDS: Final = frozenset({"all", "any"})
 _MAX_DIGITS: Final = 30
 """The maximum length of a number, including thousands separators."""
 _POLICY_PATTERN: Final = re.compile(r"(\d{1,20}) of (.+?)(?: version (\d{1,20}))?", re.ASCII | re.IGNORECASE)
@@ -318,6 +319,8 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
         given = normalise_characters(plain).lower() if isinstance(plain, str) else plain
         if given == field.zero:
             return 0
+        if isinstance(field, Amount) and field.zero in _UNLIMITED_WORDS:
+            return _parse_limited_amount(field, plain, names, asset)
         if given == "0" or (type(given) is int and not given):
             names.echo(f"{field.name}: 0 was taken as {field.zero}")
             return 0
@@ -432,6 +435,15 @@ def _parse_integer(field: Field, plain: PlainValue, minimum: int, maximum: int) 
     if type(number) is not int or not minimum <= number <= maximum:
         raise invalid_value_error(field, plain)
     return number
+
+
+def _parse_limited_amount(field: Amount, plain: PlainValue, names: Names, asset: bytes) -> int:
+    """Parse an amount whose encoding takes 0 for all units or for no limit. A computed zero means the opposite."""
+    if units := _parse_integer(field, _parse_amount(field, plain, names, asset), 0, 2**64 - 1):
+        return units
+    why = f"the ledger would take 0 for '{field.zero}'"
+    hint = f"Give an amount above 0, or write '{field.zero}' if you mean that"
+    raise InvalidInput(f"field {field.name} cannot be 0", why=why, hint=hint, code="zero_amount")
 
 
 def _parse_amount(field: Amount, plain: PlainValue, names: Names, asset: bytes) -> PlainValue:

@@ -268,7 +268,10 @@ class Amount(Field):
     counted: bool = False
     """Whether a plain integer could be meant as smallest units. It is refused, except with ``Names.whole_units``."""
     zero: str = ""
-    """The word that users write for 0 if it has a special meaning, such as `all`."""
+    """The word that users write for 0 if it has a special meaning, such as `all`.
+
+    If the word is `all` or `any`, a written 0 is refused.
+    """
 
     @property
     def shape(self) -> Shape:

@@ -237,7 +237,7 @@ def test_the_cfi_code_says_what_a_nominal_is(cluster, load, cfi, expected):
     isin, listing = instrument("5,")
     load(listing).check()
     terms = {"nature": "native", "cfi": cfi, "ticker": cfi, "currency": "CNY", "governing_law": "China"}
-    days = {"issue_size": "0", "issue_day": str(TODAY), "maturity_day": "2049-12-31"}
+    days = {"issue_size": "any", "issue_day": str(TODAY), "maturity_day": "2049-12-31"}
     cluster.ledger().do("accredit", by="CCDC", issuer="CCDC", until_ms="2049-12-31T00:00Z").check()
     cluster.ledger().do("describe", by="CCDC", asset=f"{isin}@CCDC", **terms, **days).check()
     cluster.ledger().do("set_status", by="CCDC", asset=f"{isin}@CCDC", status="active").check()

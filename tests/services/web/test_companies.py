@@ -44,7 +44,7 @@ def company(cluster: Cluster, web: Web) -> None:
     sale = do.offer_sale(by="broker-7", buyer="broker-3", asset=SHARE, quantity=50, price=3, expires_ms="9d").check()
     do.accept_sale(by="broker-3", sale=sale.made).check()
     do.propose_drag(by="broker-4", asset=SHARE, price=5, expires_ms="9d").check()
-    tender = {"kind": "tender", "asset": CND, "record_day": day(20), "outturns": f"{CNY},101,1", "units": 0}
+    tender = {"kind": "tender", "asset": CND, "record_day": day(20), "outturns": f"{CNY},101,1", "units": "all"}
     web.reach(do.announce_reorganisation(by="broker-4", **tender).check().height)
 
 

@@ -229,7 +229,14 @@ def test_all_registers_service_a_bond_alike(cluster):
 def test_a_bond_without_a_face_value_has_no_price_near_100(cluster):
     ledger = cluster.ledger()
     bond, market = security(ledger), ledger.market
-    terms = {"nature": "native", "mic": "", "ticker": "B", "currency": "CNY", "governing_law": "CN", "issue_size": 0}
+    terms = {
+        "nature": "native",
+        "mic": "",
+        "ticker": "B",
+        "currency": "CNY",
+        "governing_law": "CN",
+        "issue_size": "any",
+    }
     market.describe(by="CSDC", asset=bond, cfi="DBFUFR", issue_day="2031-03-03", maturity_day="none", **terms).check()
     value = {"by": "CSDC", "name": f"{bond}/{CASH}"}
     with pytest.raises(InvalidInput, match="a bond without a face value"):
@@ -266,7 +273,7 @@ def test_only_an_ordinary_share_may_be_priced_far_above_its_face_value(cluster, 
     asset, market = security(ledger), ledger.market
     terms = {"nature": "native", "mic": "", "ticker": cfi, "currency": "CNY", "governing_law": "CN"}
     market.describe(
-        by="CSDC", asset=asset, cfi=cfi, issue_size=0, issue_day="2031-03-03", maturity_day="none", **terms
+        by="CSDC", asset=asset, cfi=cfi, issue_size="any", issue_day="2031-03-03", maturity_day="none", **terms
     ).check()
     market.set_face_value(by="CSDC", asset=asset, face_value="1").check()
     value = {"by": "CSDC", "name": f"{asset}/{CASH}", "day": "2031-03-03", "value": "12.5"}
