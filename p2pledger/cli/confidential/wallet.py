@@ -9,6 +9,7 @@ import typer
 from p2pledger.cli.confidential.shared import AssetArgument, report, settle, wallet_ledger
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, KeyOption, NodeOption
 from p2pledger.cli.output import command, echo, emit, print_rows
+from p2pledger.cli.shared.risks import AcceptRiskOption, risk_scope
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption
 from p2pledger.primitives.chain.idempotency import NO_KEY
 
@@ -149,7 +150,7 @@ def income(
 
 
 @command
-def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None:
+def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending, accept_risk: AcceptRiskOption = None) -> None:
     """Take all unfrozen notes out of a pool without the keeper. Everybody then sees their owner and amounts.
 
     \b
@@ -165,7 +166,9 @@ def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None
         ) as ledger:
             return await ledger.withdraw_notes(party, asset, timeout_s=sending.timeout)
 
-    if not (outcomes := trio.run(run)):
+    with risk_scope(accept_risk):
+        outcomes = trio.run(run)
+    if not outcomes:
         echo(f"{party} has no unfrozen notes of {asset}")
     report(outcomes, as_json=sending.as_json)
 

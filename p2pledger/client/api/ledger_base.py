@@ -207,7 +207,11 @@ class LedgerBase:
 
     @checks_arguments
     async def withdraw_notes(self, who: str, asset: str, *, timeout_s: float = 60.0) -> list[Outcome]:
-        """Open a party's unfrozen notes in public and pay them out, without the keeper. Each note has an outcome."""
+        """Open a party's unfrozen notes in public and pay them out, without the keeper.
+
+        Each note has an outcome, up to the first refusal. If the ledger would refuse even the smallest note, nothing is
+        published, and the call raises InvalidInput ``risk_not_accepted``.
+        """
         return await (await self._wallet_for(who)).withdraw(asset_id(asset), timeout_s=timeout_s)
 
     @checks_arguments

@@ -41,7 +41,8 @@ from p2pledger.client.confidential.notes import (
     read_as_owner,
 )
 from p2pledger.client.confidential.reading import Policies, all_pools, local_seeds, note_pages, pool_of
-from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
+from p2pledger.client.risks import Risk, confirm_risk
+from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.codec import Value, encode
@@ -58,7 +59,7 @@ from p2pledger.primitives.market.confidential import (
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.confidential import PoolLine
+from p2pledger.primitives.responses.confidential import NoteWithdrawal, PoolLine
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.amounts import amount_text
 
@@ -262,7 +263,9 @@ class Wallet:
     async def withdraw(self, asset: bytes, *, timeout_s: float = 60.0) -> list[Outcome]:
         """Open all unfrozen notes in public, and pay them to the account. It needs no keeper, and may be repeated.
 
-        A keeper that answers also reveals the notes of keys that the account has lost.
+        A keeper that answers also reveals the notes of keys that the account has lost. A block publishes a note even
+        if it refuses the withdrawal. So a foreseeable refusal raises InvalidInput ``risk_not_accepted``, and any other
+        is the last outcome.
         """
 
         async def read() -> tuple[list[Keypair], dict[bytes, tuple[NoteContents, bool]]]:
@@ -275,13 +278,31 @@ class Wallet:
             async with self._begin_attempt(asset, secrets.token_hex(16), (), []) as attempt:
                 for listed in attempt.position.notes:  # The keeper's word must not hide a note.
                     notes.setdefault(listed.id, (NoteContents.decode(listed.contents), listed.is_frozen))
+        free = {note: contents for note, (contents, is_frozen) in notes.items() if contents.amount and not is_frozen}
+        if free and not self._is_keepers:  # A pool's income is public.
+            await read_with_retry([self._client], partial(self._confirm_withdrawal, asset), timeout_s)
         outcomes = []
-        for note, (contents, is_frozen) in notes.items():
-            if contents.amount and not is_frozen:
-                opening = self._account, contents.ticket.salt, contents.amount, contents.blinder
-                operation = WithdrawNote(self._signer, asset, note, *opening)
-                outcomes.append(await self._client.transact([operation], self._signer, keys, timeout_s=timeout_s))
+        for note, contents in free.items():
+            opening = self._account, contents.ticket.salt, contents.amount, contents.blinder
+            operation = WithdrawNote(self._signer, asset, note, *opening)
+            outcomes.append(await self._client.transact([operation], self._signer, keys, timeout_s=timeout_s))
+            if not outcomes[-1].ok:
+                break
         return outcomes
+
+    async def _confirm_withdrawal(self, asset: bytes) -> None:
+        try:
+            found = (await self._client.view(NoteWithdrawal, "note_withdrawal", asset, self._account)).statement
+        except RequestFailed as error:
+            if error.code != "unknown_view":
+                raise
+            cause = "the node's release cannot check it"
+        else:
+            if not found.reason:
+                return
+            cause = f"the ledger would refuse it with {found.reason}" + (f" ({found.rule})" if found.rule else "")
+        sentence = f"the withdrawal would publish a note's owner and amount, but may pay nothing: {cause}"
+        confirm_risk(Risk.REVEALED_OWNER, sentence, "Repeat it when that has changed")
 
     # Keys and notes ---------------------------------------------------------------------------------------------------
 

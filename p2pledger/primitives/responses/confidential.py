@@ -100,3 +100,14 @@ class Notes:
     pool: PoolLine
     notes: tuple[NoteLine, ...]
     next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class NoteWithdrawal:
+    """Why an account cannot withdraw even the smallest note now: a reason and the refusing rule.
+
+    Both are empty if it can.
+    """
+
+    reason: str
+    rule: str

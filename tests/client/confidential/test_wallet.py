@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 import trio
 
-from p2pledger import Ledger
+from p2pledger import Ledger, accept_risk
 from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.confidential import messages, wallet
 from p2pledger.client.confidential.channel import Channel
@@ -14,8 +14,9 @@ from p2pledger.client.confidential.legs import prove_leg
 from p2pledger.client.confidential.notes import new_ticket
 from p2pledger.client.confidential.wallet import select_notes
 from p2pledger.primitives.chain.idempotency import NO_KEY
-from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.names import asset_id, genesis_account_id
+from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.keeper import tickets
 from tests.client.confidential.desk import BOND, CNY, SHARE, A, B, C, code_of, open_desk
 
@@ -231,3 +232,19 @@ async def test_a_published_marker_confirms_no_guessed_reference(monkeypatch):
         await desk.stop("CSDC", loses_files=True)
         await desk.start("CSDC")
         assert await desk.own(A).enter_pool(A, BOND, 10, once="INV-7") == first
+
+
+async def test_a_withdrawal_that_would_be_refused_publishes_no_note(monkeypatch):
+    async with open_desk(BOND) as desk:
+        ledger, regulators = desk.ledger, {"authority": "CSRC", "approver": "CBIRC"}
+        for amount in (5, 7):
+            (await ledger.enter_pool(A, BOND, amount)).check()
+        until = time_text(ledger.client.signing_clock.now_ms() + 3_600_000)
+        (await ledger.market.stop_market(**regulators, expires_ms=until)).check()
+        with monkeypatch.context() as patch:
+            patch.setattr(wallet, "WithdrawNote", lambda *_: pytest.fail("a note was opened"))
+            with pytest.raises(InvalidInput, match="would refuse it with market_stopped"):
+                await ledger.withdraw_notes(A, BOND)
+        with accept_risk("revealed-owner"):
+            assert [outcome.reason.title for outcome in await ledger.withdraw_notes(A, BOND)] == ["market_stopped"]
+        assert await desk.held(A, BOND) == 12

@@ -213,6 +213,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "cross_trades": (ALICE, b""),
         "sales": (ALICE, b""),
         "rscoin_entries": (BOND, 0),  # rscoin/test_rules.py asks as the bank and as a stranger
+        "note_withdrawal": (BOND, ALICE),
         "rscoin_redemption": (BOND, ALICE, 1),
         "ballots": (vote.id, b""),
         "voting_rights": (vote.id, ALICE, b""),

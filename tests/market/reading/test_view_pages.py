@@ -63,7 +63,7 @@ SINGLE = {
     "at most 64 channels": "channels",
     "one pool or note": "note pool",
     "one period, and entries from a number on (rscoin/test_rules.py)": "rscoin rscoin_entries rscoin_monies",
-    "one answer about one account": "key_names rscoin_redemption",
+    "one answer about one account": "key_names note_withdrawal rscoin_redemption",
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity cash_tolerances default_calendar fail_rules money_supply "

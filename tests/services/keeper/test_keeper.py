@@ -70,7 +70,8 @@ async def test_the_markets_rules_hold_inside_the_pool(asset):
         assert await code_of(ledger.leave_pool(A, asset, 1)) == "order_stops"
 
         await desk.stop(keeper)
-        assert [outcome.reason.title for outcome in await ledger.withdraw_notes(A, asset)] == ["order_stops"]
+        with pytest.raises(InvalidInput, match="would refuse it with order_stops"):
+            await ledger.withdraw_notes(A, asset)
         before = (await ledger.holdings(B))[asset]
         assert [outcome.ok for outcome in await ledger.withdraw_notes(B, asset)] == [True]
         assert [(await ledger.holdings(B))[asset] - before, await desk.held(B, asset)] == [50, 0]

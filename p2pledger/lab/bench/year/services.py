@@ -346,6 +346,7 @@ class FeatureWorkload:
         yield 14, (signers := "CSDC note-0 note-1"), [confidential.TransferNotes(_POOLED, leg)]
         self._notes = named(signers, paid)
         self._query("CSDC", "pool pools notes note", asset=_POOLED, note=next(iter(self._notes)))
+        self._query("dealer", "note_withdrawal", asset=_POOLED, account=_DEALER)
 
     def _link(self, day: int) -> _Steps:
         """Generate a delivery against a payment on the linked ledger, whose vote arrives the next day."""

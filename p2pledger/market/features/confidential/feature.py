@@ -12,7 +12,7 @@ from p2pledger.market.features.confidential.rows import NoteRow
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.primitives.market import confidential as operations
-from p2pledger.primitives.schema.fields import AssetName, Reference
+from p2pledger.primitives.schema.fields import Account, AssetName, Reference
 
 _ASSET: Final = AssetName("asset")
 
@@ -39,6 +39,7 @@ CONFIDENTIAL: Final = Feature(
         View("pools", views.pools, (AssetName("after", optional=True),), Visibility.PUBLIC),
         View("notes", views.notes, (_ASSET, Reference("after", optional=True)), Visibility.PUBLIC),
         View("note", views.note, (_ASSET, Reference("note")), Visibility.PUBLIC),
+        View("note_withdrawal", views.note_withdrawal, (_ASSET, Account("account")), Visibility.OWN),
     ),
     indexes=(),
     invariants=(check_pools,),

@@ -8,7 +8,15 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.pools import PoolStatus, add_collected, add_income, keeper_of, require_no_pool_account
+from p2pledger.market.conditions.pools import (
+    Pool,
+    PoolStatus,
+    add_collected,
+    add_income,
+    keeper_of,
+    require_no_pool_account,
+)
+from p2pledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.confidential.lifecycle import is_regulator
 from p2pledger.market.features.confidential.rows import (
@@ -24,6 +32,7 @@ from p2pledger.market.features.confidential.rows import (
 )
 from p2pledger.market.features.confidential.verification import commit
 from p2pledger.market.features.obligations.segregated import pay_or_owe
+from p2pledger.market.features.orders.stop import require_open
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -93,8 +102,22 @@ class WithdrawNoteRule:
             raise Refused(Reason.BAD_OPENING, "the amount or the blinder")
         require_unordered(books, block, asset, account)
         count(books, asset, notes=-1, offset=operation.blinder, sign=-1)
-        cause = Cause.SETTLEMENT if is_closing else Cause.OWNER
-        pay_out(books, block, asset, operation.amount, account, cause, operation.code)
+        pay_out(books, block, asset, operation.amount, account, _cause_of(pool), operation.code)
+
+
+def _cause_of(pool: Pool) -> Cause:
+    return Cause.SETTLEMENT if pool.status is PoolStatus.CLOSING else Cause.OWNER
+
+
+def try_withdrawal(books: Books, block: BlockContext, asset: bytes, account: bytes) -> None:
+    """Refuse like an owner's withdrawal of the smallest note that pays anything. The caller discards ``books``."""
+    pool = require_pool(books, asset)
+    units = -(-pool.units // pool.proceeds) if pool.proceeds else min(pool.units, 1)
+    require_open(books, block, WithdrawNote(account, asset, b"", account, b"", units, b""))
+    permissions.require(books, block, account, WithdrawNote.code, asset=asset, amount=units)
+    require_unordered(books, block, asset, account)
+    pay_out(books, block, asset, units, account, _cause_of(pool), WithdrawNote.code)
+    require_none_closed(books, block)
 
 
 class RedeemNotesRule:

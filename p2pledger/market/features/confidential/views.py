@@ -10,20 +10,22 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.pools import Income, Pool, PoolStatus, keeper_of, pool_of
 from p2pledger.market.feature import Receivable
-from p2pledger.market.features.confidential.openings import OVERDUE_MS
+from p2pledger.market.features.confidential.openings import OVERDUE_MS, try_withdrawal
 from p2pledger.market.features.confidential.rows import NoteRow
 from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.confidential import EnterPool, PayPoolIncome, SeizeNote, pool_account
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.confidential import NoteLine, Notes, PoolIncomeLine, PoolLine, Pools
+from p2pledger.primitives.responses.confidential import NoteLine, Notes, NoteWithdrawal, PoolIncomeLine, PoolLine, Pools
 from p2pledger.primitives.responses.views import TaskLine
 
 NOTES_PAGE: Final = 256
@@ -63,6 +65,17 @@ def note(read: Reading, fields: Fields) -> NoteLine:
     if (row := read.books.row(NoteRow, NoteRow.key(asset, identifier))) is None:
         raise NoView("unknown_note", f"{asset_text(asset)} has no such note, or it is spent")
     return _note_line(read, identifier, row)
+
+
+def note_withdrawal(read: Reading, fields: Fields) -> NoteWithdrawal:
+    """Whether an account could withdraw a note now. The query names no note and no amount."""
+    asset, account = fields.binary("asset", 16), fields.binary("account", 32)
+    read.scope.require("the withdrawals of", [account])
+    try:
+        try_withdrawal(Books(read.version), read.block, asset, account)
+    except Refused as refusal:
+        return NoteWithdrawal(refusal.reason.title, refusal.rule)
+    return NoteWithdrawal("", "")
 
 
 def _require(read: Reading, asset: bytes) -> PoolLine:

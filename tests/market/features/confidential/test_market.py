@@ -26,13 +26,13 @@ from p2pledger.primitives.market.confidential import (
     ReplacePoolKey,
     pool_account,
 )
-from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.responses.confidential import Notes
+from p2pledger.primitives.responses.confidential import Notes, NoteWithdrawal
 from tests.client.confidential.cheap import cheap_leg, viewing_key
 from tests.market.authority import by_authority, release
 from tests.market.closing import close
@@ -355,6 +355,30 @@ def test_a_quarantine_stops_notes():
     world.refuse("quarantined", withdrawal(world, 70, CASH), "bob")
     world.do([ClosePool(REGULATORS[0], CASH), withdrawal(world, 70, CASH)], "regulator", "bob")
     world.refuse("quarantined", Transfer(BOB, ALICE, CASH, 1), "bob")
+
+
+@pytest.mark.parametrize("is_closing", [False, True])
+@pytest.mark.parametrize("reason", ["", "order_stops", "quarantined", "suspended", "ineligible"])
+def test_a_view_foresees_a_refused_withdrawal(reason, is_closing):
+    world = pooled(with_money(founded())) if reason == "quarantined" else pooled()
+    asset, owner = (CASH, "bob") if reason == "quarantined" else (BOND, "alice")
+    match reason:
+        case "order_stops":
+            world.do(by_authority(power=Power.FREEZE, party=ALICE), *AUTHORITY)
+        case "quarantined":
+            world.do(Quarantine(REGULATORS[0], CASH, True, bytes(32)), "regulator")
+        case "suspended":
+            world.do(Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "", "B", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
+        case "ineligible":
+            world.do(SetHolderRules(CSDC, BOND, required=("qualified",)), "csdc")
+    if is_closing:
+        world.do(ClosePool(REGULATORS[0], asset), "regulator")
+    foreseen = asked(world, NoteWithdrawal, "note_withdrawal", asset, account(owner)).reason
+    assert bool(foreseen) == (reason == "order_stops" if is_closing else bool(reason))
+    if foreseen:
+        world.refuse(foreseen, withdrawal(world, 70, asset), owner)
+    else:
+        world.do(withdrawal(world, 70, asset), owner)
 
 
 def test_a_successor_takes_over_an_expelled_keepers_pool():
