@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
-from itertools import zip_longest
+from functools import partial
+from itertools import tee, zip_longest
 from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.finality import TrustedGenesis, require_trusted
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.store import Index
@@ -37,7 +40,7 @@ _CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))
 The check accepts such a difference but reports it, because a file cannot prove which release wrote it.
 """
 _TRADES: Final = ("trades", "finished_trades")
-"""In these tables earlier releases could leave out a venue that reported a trade late. That is reported likewise."""
+"""In these tables earlier releases could leave out a venue that had not sent the trade. That is reported likewise."""
 
 
 def ledger_parts(out: Path) -> list[Part]:
@@ -142,7 +145,7 @@ def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> 
 
 def _compare_any_release(path: Path, table: DataTable, source: Source) -> str:
     try:
-        return compare(path, table, table.rows(source))
+        return compare(path, table, table.rows(source), partial(_may_lack_venue, table, source))
     except PeerFault as fault:
         if table.read_earlier is None:
             raise
@@ -153,22 +156,39 @@ def _compare_any_release(path: Path, table: DataTable, source: Source) -> str:
         return "; ".join(filter(None, ("a later change of a follower's reason is missing", outdated)))
 
 
-def compare(path: Path, table: DataTable, rows: Iterable[Row]) -> str:
+def _may_lack_venue(table: DataTable, source: Source, row: Row) -> bool:
+    """Return whether an earlier release could export this row without its venue.
+
+    It always named the venue of an order book, and one that had sent the instruction.
+    """
+    if table.name not in _TRADES:
+        return False
+    height, _, identifier, _, way, *_ = row
+    if way != "instruction":
+        return False
+    trade = Books(source.index.at(height)).row(InstructionRow, bytes.fromhex(identifier))
+    return trade is not None and trade.place_of_trade != trade.by
+
+
+def compare(
+    path: Path, table: DataTable, rows: Iterable[Row], may_lack_venue: Callable[[Row], bool] = lambda row: False
+) -> str:
     """Compare a file with the expected rows, and raise PeerFault at the first wrong one.
 
     Return a description of any tolerated differences from earlier releases (``_CORRECTED``); otherwise an empty string.
     """
     first, count = "", 0
-    pairs = zip_longest(formats.read(path, table), formats.as_read(path.suffix[1:], table, rows))
+    rows, to_convert = tee(rows)
+    triples = zip_longest(formats.read(path, table), formats.as_read(path.suffix[1:], table, to_convert), rows)
     try:
-        for number, (found, right) in enumerate(pairs, 1):
-            if found is None or right is None:
+        for number, (found, right, row) in enumerate(triples, 1):
+            if found is None or right is None or row is None:
                 raise PeerFault(f"row {number} is {'missing' if found is None else 'one too many'}", code="wrong_row")
             for column, stated, value in zip(table.columns, found, right, strict=True) if found != right else ():
                 if stated == value:
                     continue
                 difference = f"in row {number}, {column.name} should be {value}"
-                lacks_venue = table.name in _TRADES and column.name == "venue" and not stated
+                lacks_venue = column.name == "venue" and stated in (None, "") and may_lack_venue(row)
                 if not lacks_venue and (column.name, stated, value) not in _CORRECTED:
                     raise PeerFault(difference, code="wrong_row")
                 first, count = first or difference, count + 1

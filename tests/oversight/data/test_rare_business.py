@@ -208,6 +208,20 @@ def test_a_trade_names_the_venue_whose_late_report_was_linked_to_it(days, tmp_pa
             check_part(past, last, table, part)
 
 
+@pytest.mark.parametrize("form", ["csv", "jsonl"])
+@pytest.mark.parametrize("name", ["trades", "finished_trades"])
+def test_a_blank_venue_is_rejected_in_a_trade_that_the_venue_sent(days, tmp_path, form, name):
+    days.block(at(TODAY, 9), ([made(0, "SENT", dvp())], "sse"))
+    finish(days)
+    with closing(Past.beside(days.directory)) as past:
+        table, last = TABLES[name], days.world.height
+        [(part, _)] = export(Source(past, Selection(0, last)), table, tmp_path / "out", form)
+        assert check_part(past, last, table, part) == "all rows"
+        part.path.write_bytes(part.path.read_bytes().replace(b'"sse"', b"null" if form == "jsonl" else b""))
+        with pytest.raises(PeerFault, match="venue should be sse"):
+            check_part(past, last, table, part)
+
+
 def test_the_queue_and_unpaid_penalties_are_exported_to_their_parties(days):
     rules = replace(fails.RULES, by=account("sse"), calendar="DAY")
     sale = made(0, "SHORT", [leg("dave", "bob", SHARE, 10_000), leg("bob", "dave", CASH, 70)])
