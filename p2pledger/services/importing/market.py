@@ -60,6 +60,7 @@ from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import UNITS
 
 END_CUSTOMER_ROLES: Final = frozenset({Role.INVESTOR, Role.ISSUER})
+_SPONSOR_ROLES: Final = frozenset({Role.DEPOSITORY, Role.OPERATOR})
 Position = tuple[bytes, bytes]
 """An account and an asset."""
 
@@ -97,6 +98,7 @@ class Market:
         self._own: set[bytes] = set()
         self._lists_all_own = True
         self._identified: set[bytes] = set()
+        self._default_sponsor: bytes | None = None
         self.now_ms = self.rules_version = self.horizon_day = self.fee = 0
         self.reads_all = True
         self._names = Names()
@@ -150,26 +152,45 @@ class Market:
     async def _find_own(self) -> None:
         """Find the local parties. Beside very many keys, the files must decide the cost, and not the keys.
 
-        An import needs two kinds of local party that its files may not name: a firm that pays and sponsors, and those
-        with drafts, which may be earlier versions of its rows. It looks for the firm among the founders, the keepers
-        and the institution, and reads the ledger's drafts. If that finds no firm, or drafts are hidden, it tries every
-        key.
+        An import needs two kinds of local party that its files may not name: a firm that pays, and those with drafts,
+        which may be earlier versions of its rows. It looks for the firm among the founders, the keepers and the
+        institution, and reads the ledger's drafts. If that finds no firm, or drafts are hidden, it tries every key.
         """
         keys, institution = self.remote.consortium.member_keys, self.remote.institution
         if isinstance(keys, KeyRing) and self.reads_all:
             await self.look_up(self.keepers.values())
-            firms = {member.name for member in self.client.genesis.members}
+            founders = self.client.genesis.members
+            firms = {name for member in founders for name in (member.name, self.name(member.account))}
             firms.update(map(self.name, self.keepers.values()), [institution.card.name] if institution else [])
-            await self._set_own_by_names(sorted(filter(keys.__contains__, firms), key=lambda name: f"{name}.json"))
+            self._set_own(await self._find_local_parties(_key_names_among(keys, firms)))
             if not all(map(self.is_end_customer, self.own)):
                 self._lists_all_own = False
                 with_drafts = await fetch_draft_accounts(self.client)
                 await self.identify_own(with_drafts)
                 self._set_own([*self.own, *filter(self.is_own, sorted(with_drafts - self._own))])
                 return
-        await self._set_own_by_names(list(keys))
+        self._set_own(await self._find_local_parties(list(keys)))
 
-    async def _set_own_by_names(self, key_names: Sequence[str]) -> None:
+    async def default_sponsor(self) -> bytes:
+        """Return the first local depository, or else operator; empty if there is none.
+
+        The choice must not depend on the number of keys. A founding depository comes before all others. Without one,
+        a partial ``own`` proves nothing, so the ledger's directory is searched for the other candidates.
+        """
+        if self._default_sponsor is None:
+            able = [each for each in self.own if not _SPONSOR_ROLES.isdisjoint(self.parties[each].roles)]
+            founders = {member.account for member in self.client.genesis.members}
+            is_first = bool(able) and able[0] in founders and Role.DEPOSITORY in self.parties[able[0]].roles
+            if not (is_first or self._lists_all_own):
+                lines = (await fetch_all_pages(self.client.directory)).statement.lines
+                names = (line.name for line in lines if not _SPONSOR_ROLES.isdisjoint(line.roles))
+                keys = self.remote.consortium.member_keys
+                able = await self._find_local_parties(_key_names_among(keys, names)) or able
+            self._default_sponsor = able[0] if able else b""
+        return self._default_sponsor
+
+    async def _find_local_parties(self, key_names: Sequence[str]) -> list[bytes]:
+        """Return the parties for which the keys of these names sign, in the order of ``own``."""
         await self.look_up(key_names)
         named = [each for each in dict.fromkeys(map(self._account_of_key_name, key_names)) if each in self.parties]
         await self._read_policies(named)
@@ -182,7 +203,7 @@ class Market:
                 account not in founders,
             )
 
-        self._set_own(sorted(filter(self.keys_of, named), key=rank))
+        return sorted(filter(self.keys_of, named), key=rank)
 
     def _account_of_key_name(self, name: str) -> bytes:
         """Like ``Names.find_account``, which searches all parties for each key that an interrupted import has left."""
@@ -607,6 +628,12 @@ def units(column: str, number: str, asset: AssetLine) -> int:
     if (count := int(whole + fraction.ljust(asset.decimals, "0"))) > U64_MAX:
         raise BadCell(column, f"{number} is too large for the ledger's 64-bit amounts")
     return count
+
+
+def _key_names_among(keys: Collection[str], names: Iterable[str]) -> list[str]:
+    """Return the names of the keys that are named after these parties, in the order of their files."""
+    spellings = {match_known_name(name, keys) for name in names}
+    return sorted(filter(keys.__contains__, spellings), key=lambda name: f"{name}.json")
 
 
 def _unshadowed_accounts(names: Names) -> dict[str, bytes]:

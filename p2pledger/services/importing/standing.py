@@ -210,8 +210,8 @@ class Standing:
         if name:
             sponsor = await market.account("sponsor", name)
         else:
-            able = (one for one in market.own if {"depository", "operator"} & {*market.parties[one].roles})
-            if not (sponsor := next(able, self._customers.depository() if is_customer else b"")):
+            sponsor = await market.default_sponsor() or (self._customers.depository() if is_customer else b"")
+            if not sponsor:
                 raise BadCell("sponsor", "name a depository or an operator as the sponsor: none has its keys here")
             await market.read_policy(sponsor)
         its_roles = market.parties[sponsor].roles if sponsor in market.parties else ()

@@ -3,9 +3,11 @@
 import pytest
 
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.market.conditions.parties import Party
+from p2pledger.services.importing import import_market_sync
 from tests.oversight.reports.conftest import Market
 from tests.round_trips import counted_queries
-from tests.services.importing.imports import ANN, BO, BOND, MARKET, TODAY, Desk, desk, trade
+from tests.services.importing.imports import ANN, BO, BOND, MARKET, TODAY, Desk, desk, started, trade
 
 __all__ = ["desk"]
 NAMES = [f"Investor {number}" for number in range(100)]
@@ -72,3 +74,24 @@ def test_the_draft_of_a_local_party_that_the_file_no_longer_names_is_withdrawn(d
     assert drafts() == ["open"]
     assert not desk.run(trades=[trade("T-1", ANN, BO, days=2)], **NO_STANDING_DATA).problems
     assert drafts() == ["declined"]
+
+
+@pytest.mark.parametrize("removed", [(), ("Operator",)])
+def test_the_default_sponsor_does_not_depend_on_the_number_of_keys(tmp_path, monkeypatch, removed) -> None:
+    """The only local depository is no founder and keeps no register. It still comes before a founding operator."""
+
+    def register(row: str) -> None:
+        (file := tmp_path / "parties.csv").write_text(f"name;roles;country;lei;sponsor\n{row}", encoding="utf-8")
+        assert import_market_sync([file], cluster.directory).check().tables["parties"].new == 1
+
+    with started(tmp_path, members={"Operator": ["operator"]}) as cluster:
+        register("New depository;depository;GB;529900T8BM49AURSDO55;Operator")
+        for name in "CCDC", "CSDC", *removed:
+            (cluster.directory / "keys" / f"{name}.json").unlink()
+        register("Ann;investor;GB;;")
+        monkeypatch.setattr("p2pledger.client.access.key_folders.MAX_UNINDEXED", 256)
+        register("Bo;investor;GB;;")
+        with Desk(cluster, tmp_path).ledger() as ledger:
+            accounts = ledger.names().accounts
+            rows = (ledger.client.row(Party.table, accounts[name]).value for name in ("Ann", "Bo"))
+            assert [Party.decode(row).sponsor for row in rows] == [accounts["New depository"]] * 2
