@@ -15,15 +15,17 @@ from statistics import median
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from against_release import source_of
 from reading_market import BROKERS, CASH, INVESTOR, TRADES_EACH
 from reading_questions import EXPLORER_PAGES, FIRST_DAY, SAMPLES
+from reading_release import export_s_per_trade
 from reading_timer import Answer, RunningMarket, time_text
 
 from p2pledger import sync
 from p2pledger.cluster.index_folder import folder_of
 
-_RELEASED_S: Final = 390e-6
-"""The time for each trade of a query or an export in release 0.7.0, on the machine of the performance page."""
+_RELEASE: Final = "fe8463c5"
+"""The commit of release 0.7.0."""
 _MAX_MIB: Final = 2_048
 _CONNECTIONS: Final = 6
 """A browser's connections to one server."""
@@ -53,13 +55,14 @@ def _time(call: Callable[[], object]) -> Answer:
 
 
 def _tables(market: RunningMarket, investors: int) -> Iterator[Row]:
-    query, target_s = SAMPLES["query"], 0.15 * _RELEASED_S * TRADES_EACH * investors
+    released_s = export_s_per_trade(source_of(_RELEASE), market.directory.parent)
+    query, target_s = SAMPLES["query"], 0.15 * released_s * TRADES_EACH * investors
     sql = partial(market.run, "report", "sql", query, "--seconds", "3600")
     export = partial(market.run, "report", "export", "trades", "--out", "export")
     for title, run in ("an export of all trades", export), ("the first SQL sum over all trades", sql):
         shutil.rmtree(folder_of(market.directory, "") / "index" / "cache", ignore_errors=True)
         answer = run()
-        yield Row(title, answer, target_s, f"0.15 x release 0.7.0; {answer.peak_mib:,.0f} MiB")
+        yield Row(title, answer, target_s, f"0.15 x 0.7.0's {released_s * 1e6:.0f} us; {answer.peak_mib:,.0f} MiB")
     plain = query.replace("from trades", "from 'export/trades/*.parquet'")
     duckdb = _median_of(
         lambda: market.run_process(sys.executable, "-c", f"import duckdb; duckdb.sql({plain!r}).fetchall()")

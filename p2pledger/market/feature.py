@@ -123,7 +123,7 @@ class Viewer(Protocol):
 class DecisionKind:
     """A kind of decision that the web explorer asks of an investor, with its subject and the commands to answer.
 
-    ``tasks``     the values of ``TaskLine.what`` that ask for such a decision
+    ``tasks``     the values of ``TaskLine.what``, among this feature's tasks, that ask for such a decision
     ``subject``   the field of the HTTP response that holds the subject
     ``response``  the type of that field
     ``explain``   (viewer, task, the account as a command names it): the subject, and the command for each choice,

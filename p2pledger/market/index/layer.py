@@ -36,6 +36,9 @@ class Layer(Protocol):
     def rows_at(self, table: int, keys: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
         """Return the rows of these sorted keys at a height. A key without a row is left out, or has None."""
 
+    def rows_beginning(self, table: int, prefixes: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        """Like ``rows_at``, for the keys that begin with these sorted prefixes of one length."""
+
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]: ...
 
     def pages(self, table: int, height: int, prefix: bytes) -> Iterator[list[tuple[bytes, bytes]]]: ...

@@ -89,6 +89,9 @@ class LegacyLayer:
     def rows_at(self, table: int, keys: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
         return {key: found[1] for key in keys if (found := self.row(table, key, height))}
 
+    def rows_beginning(self, table: int, prefixes: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        return {key: row for prefix in prefixes for page in self.pages(table, height, prefix) for key, row in page}
+
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         return self._rows(_ROWS_AT, self._segment_at(table, height), height, start, end, limit)
 

@@ -26,7 +26,7 @@ from p2pledger.market.history.packed import (
 )
 from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
 from p2pledger.market.index.queries import Queries
-from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, pages_of, selected, stream_number
+from p2pledger.market.index.runs import END, NEWEST, Run, Runs, Selection, pages_of, selected, stream_number
 
 _SORTED_IN_MEMORY: Final = 100_000
 """The most records that are sorted in memory. More are sorted on disk."""
@@ -37,6 +37,8 @@ _EVENT_BYTES: Final = 400
 _DIRECTORY_PAGE: Final = 32
 _SPARSE_KEYS: Final = 24
 """With fewer keys than this on a page, a search for each is faster than decoding the records between them."""
+_WHOLE: Final = Selection()[2:]
+"""The fields of a selection after its range of keys, for all versions."""
 
 
 class PackedLayer:
@@ -71,6 +73,14 @@ class PackedLayer:
                     rows[key] = found[1]
             keys = [key for key in keys if key not in rows]
         return rows
+
+    def rows_beginning(self, table: int, prefixes: Sequence[bytes], height: int) -> dict[bytes, bytes | None]:
+        def read() -> dict[bytes, bytes | None]:
+            runs = self._runs.of_state(table, height)
+            found = [version for run in runs for version in _versions_beginning(run, prefixes)]
+            return {key: row for key, since, row in sorted(found, key=itemgetter(1)) if since <= height}
+
+        return self._runs.attempt(read) if height >= 0 else {}
 
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         found: list[tuple[bytes, bytes]] = []
@@ -256,6 +266,25 @@ class PackedLayer:
             self._queries.require_state(height)
             raise self._queries.damaged(f"the events of height {height} are incomplete")
         return data
+
+
+def _versions_beginning(run: Run, prefixes: Sequence[bytes]) -> Iterator[Version]:
+    """Yield a run's versions of the keys that begin with these sorted prefixes of one length, page by page."""
+    at, start = 0, b""
+    while at < len(prefixes):
+        start = max(start, prefixes[at])
+        records, until = next(selected([run], Selection(start, END)))
+        end = bisect_left(prefixes, until, at)
+        if end - at < _SPARSE_KEYS:
+            for prefix in prefixes[at:end]:
+                if prefix in records:
+                    yield from core.read_records(core.merge_records([records], prefix, prefix + BEHIND_ALL, *_WHOLE))
+        else:
+            wanted, size = set(prefixes[at:end]), len(prefixes[at])
+            yield from [each for each in core.read_records(records) if each[0][:size] in wanted]
+        if until == END:
+            return
+        at, start = end - until.startswith(prefixes[end - 1]), until  # That prefix continues on the next page.
 
 
 class _Journal:

@@ -376,6 +376,12 @@ class IndexReader:
         self._require_state(height)
         return {key: row for key, row in found.items() if row is not None}
 
+    def rows_beginning(self, table: int, prefixes: Sequence[bytes], height: int) -> list[tuple[bytes, bytes]]:
+        """Return (key, row) of the keys that begin with any of these sorted prefixes of one length, in key order."""
+        found = self._layer_at(height).rows_beginning(table, prefixes, height)
+        self._require_state(height)
+        return sorted((key, row) for key, row in found.items() if row is not None)
+
     def rows(
         self, table: int, height: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.conditions.parties import sub_accounts_of
-from p2pledger.market.feature import NotApplicable
+from p2pledger.market.feature import Feature, NotApplicable
 from p2pledger.market.features.parties.customers import task_for_customer
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
@@ -28,7 +29,11 @@ MAX_SUB_ACCOUNTS: Final = 4_096
 
 def tasks(read: Reading, fields: Fields) -> Tasks:
     """Return a party's pending tasks, earliest deadline first."""
-    party = fields.binary("party", 32)
+    return tasks_in(read, fields.binary("party", 32), FEATURES)
+
+
+def tasks_in(read: Reading, party: bytes, features: Iterable[Feature]) -> Tasks:
+    """Return a party's pending tasks in these features, earliest deadline first."""
     accounts = set(read.accounts_for("the tasks of", party))
     of_customers = read.managed(tuple(accounts))
     accounts.update(islice(of_customers, MAX_SUB_ACCOUNTS))
@@ -36,7 +41,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
     if any(of_customers):
         sentence = f"this list covers only {MAX_SUB_ACCOUNTS:,} sub-accounts: ask for the tasks of each BROKER/CUSTOMER"
         lines.append(TaskLine("check_sub_accounts", party, party, 0, sentence))
-    for feature in FEATURES:
+    for feature in features:
         if not isinstance(feature.tasks, NotApplicable):
             lines += feature.tasks(read, accounts)
     if any(sub_accounts_of(read.books, party)):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from heapq import merge
-from itertools import groupby
+from itertools import groupby, islice
 from typing import Any, Final
 
 from p2pledger.engine.application import NoAnswer
@@ -38,10 +38,35 @@ _MAX_OPERATIONS: Final = 256
 """The limit on operations in one query."""
 _MAX_OPERATION_BYTES: Final = 65_536
 """The maximum size, in bytes, of one operation in a query."""
+_FIRST_READ_AHEAD: Final = 32
+_MAX_READ_AHEAD: Final = 8_192
 
 
 class NoView(NoAnswer):
     """Raised when a view cannot answer, as for an unknown record or a reader that is not entitled."""
+
+
+type ReadAhead = Callable[[int, Sequence[bytes]], None]
+
+
+def read_ahead_of(state: Readable) -> ReadAhead | None:
+    """Return the function that tells a state which key prefixes of a table will be scanned next; None if it has none.
+
+    A state whose single reads are slow has one, so that it can fetch these rows together. It changes no result.
+    """
+    return getattr(state, "read_ahead", None)
+
+
+def _announced(state: Readable, table: int, prefixes: Iterator[bytes]) -> Iterator[bytes]:
+    """Yield the prefixes, having announced them to the state in growing batches. The caller may stop early."""
+    if (read_ahead := read_ahead_of(state)) is None:
+        yield from prefixes
+        return
+    size = _FIRST_READ_AHEAD
+    while batch := list(islice(prefixes, size)):
+        read_ahead(table, batch)
+        yield from batch
+        size = min(4 * size, _MAX_READ_AHEAD)
 
 
 class Reading:
@@ -151,8 +176,9 @@ class Reading:
             parts = sorted(all_parts(self.version, index))
         else:
             parts = listed_parts(self.version, index, subjects, start)
-        for part, _ in groupby(parts):
-            for key, data in queries.rows(self.version, kind.table, index.row_prefix + part, after or None):
+        prefixes = (index.row_prefix + part for part, _ in groupby(parts))
+        for prefix in _announced(self.version, kind.table, prefixes):
+            for key, data in queries.rows(self.version, kind.table, prefix, after or None):
                 yield key, decode_row(kind, data)
 
     def queued[RowT: Row](

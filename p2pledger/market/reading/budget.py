@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Readable
-from p2pledger.market.reading.access import PAGE, NoView, Reading
+from p2pledger.market.reading.access import PAGE, NoView, Reading, read_ahead_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.responses.packing import pack
 from p2pledger.primitives.schema.fields import Blob
@@ -34,6 +34,7 @@ class Budgeted:
     def __init__(self, state: Readable, view: str, budget: int, advice: str = _ADVICE) -> None:
         self._state, self._view, self._budget, self._advice = state, view, budget, advice
         self.rows = 0
+        self.read_ahead = read_ahead_of(state)
 
     @property
     def is_nearly_spent(self) -> bool:

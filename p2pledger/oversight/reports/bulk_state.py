@@ -1,16 +1,23 @@
-"""A past state that fetches the rows of many trades at once.
+"""A past state that fetches many rows at once.
 
-A single read of the index costs more than deriving the rest of a trade's line. A trade's record
-(docs/reference/protocol/trade-record.md) has all its instructions, legs and affirmations, and trades of the same age
-share pages. So the records are read in bulk, and put into a small state of the core, which unpacks them.
+A single read of the index costs more than deriving the rest of a trade's line. There are three ways around it:
 
-Fetching never changes an answer. Any row that has not been fetched, such as a loose one, is read from the index.
+- Trades that end in one block are of about the same age, so their records (docs/reference/protocol/trade-record.md)
+  share pages. ``fetch`` reads the records, and puts them into a small state of the core, which unpacks them.
+- A list of open trades is in the order of their identifiers, as are the rows of their tables. ``read_ahead`` announces
+  a batch of the list, and the first read of each table then fetches the whole batch's rows in one pass.
+- Other rows form *groups*, by their table and the first byte of their keys. After every few single reads in a group,
+  one more page of it is loaded. So a small or empty group is soon in memory, and a large one wastes a bounded share.
+
+Fetching never changes an answer. Any row that has not been fetched is read from the index.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import cache
 from typing import Final
 
 from p2pledger import core
@@ -19,7 +26,8 @@ from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, stored_table
 from p2pledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.market.features.settlement.rows import leg_key
+from p2pledger.market.features.settlement.rows import InstructionRow, leg_key
+from p2pledger.market.index.layer import BEHIND_ALL
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.codec import encode_trusted
 
@@ -29,6 +37,15 @@ _POINTER_HEAD: Final = encode_trusted((0, 1))[:2]
 """A pointer is ``[0, number]``. A loose row has many more fields."""
 _INSTRUCTIONS: Final = int(Table.INSTRUCTIONS)
 _LEGS: Final = int(Table.LEGS)
+_TRADE_TABLES: Final = frozenset(TRADE_TABLES)
+_MIN_BATCH: Final = 8
+_MAX_ANNOUNCED: Final = 65_536
+"""With this many announced instructions, of up to about 2 KB each, the next batch replaces them."""
+_READS_PER_PAGE: Final = 12
+_GROUP_PAGE_ROWS: Final = 512
+_MAX_GROUPED_BYTES: Final = 32 * 2**20
+_END: Final = 2 * BEHIND_ALL
+"""It sorts after every key, and after the end of every prefix's range."""
 
 
 def fetch_pointers(index: IndexReader, identifiers: Collection[bytes], height: int) -> dict[bytes, bytes]:
@@ -37,14 +54,42 @@ def fetch_pointers(index: IndexReader, identifiers: Collection[bytes], height: i
     return {identifier: row for identifier, row in stored.items() if row.startswith(_POINTER_HEAD)}
 
 
+class _Group:
+    """The first rows of a group, in key order. All keys below ``end`` are known."""
+
+    def __init__(self) -> None:
+        self.rows: dict[bytes, bytes] = {}
+        self.keys: list[bytes] = []
+        self.end = b""
+        self.single_reads = 0
+
+    def scan(self, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
+        first = bisect_left(self.keys, prefix if after is None else max(prefix, after + b"\0"))
+        end = min(first + limit, bisect_left(self.keys, prefix + BEHIND_ALL))
+        return [(key, self.rows[key]) for key in self.keys[first:end]]
+
+
+class _Batch:
+    """Sorted prefixes of one length, and by table and prefix the rows that begin with them."""
+
+    def __init__(self, prefixes: Sequence[bytes]) -> None:
+        self.prefixes = prefixes
+        self.rows: dict[int, dict[bytes, dict[bytes, bytes]]] = {}
+
+
 class BulkState:
-    """The state after the block at a height."""
+    """The state after the block at a height, for one thread."""
 
     def __init__(self, index: IndexReader, height: int) -> None:
         self._index, self._height, self._past = index, height, index.at(height)
-        self._records = core.empty_state(KEY_WIDTHS)
+        self._records = _empty_state()
         self._rows: defaultdict[int, dict[bytes, bytes | None]] = defaultdict(dict)
-        """By table, the fetched rows, and None for the keys that are known to have none."""
+        """By table, the rows from ``fetch``, and None for the keys that are known to have none."""
+        self._batches: dict[bytes, _Batch] = {}
+        """The batch of each announced prefix."""
+        self._prefix_sizes: tuple[int, ...] = ()
+        self._groups: defaultdict[tuple[int, bytes], _Group] = defaultdict(_Group)
+        self._grouped_bytes = 0
 
     def fetch(self, pointers: Mapping[bytes, bytes]) -> None:
         """Fetch the records and the ``Pieces`` of instructions. A pointer may be that of another height, and wrong."""
@@ -67,16 +112,78 @@ class BulkState:
         pieces = [*map(Pieces.key, pointers)]
         self._rows[Pieces.table] |= dict.fromkeys(pieces) | self._index.rows_at(Pieces.table, pieces, self._height)
 
+    def read_ahead(self, table: int, prefixes: Sequence[bytes]) -> None:
+        """Announce the instructions that begin with these prefixes, which are sorted and have one length."""
+        if table != _INSTRUCTIONS:
+            return
+        if len(self._batches) >= _MAX_ANNOUNCED:
+            self._batches = {}
+        self._announce(prefixes)
+
+    def _announce(self, prefixes: Iterable[bytes]) -> None:
+        if len(new := [each for each in prefixes if each not in self._batches]) >= _MIN_BATCH:
+            self._batches |= dict.fromkeys(new, _Batch(new))
+            self._prefix_sizes = tuple({*self._prefix_sizes, len(new[0])})
+
     def get(self, table: int, key: bytes) -> bytes | None:
-        try:
-            return self._rows[table][key]
-        except KeyError:
-            return self._state_of(table, key).get(table, key)
+        if key in (fetched := self._rows[table]):
+            return fetched[key]
+        if table in _TRADE_TABLES:
+            rows = self._announced_rows(table, key)
+            return self._state_of(key).get(table, key) if rows is None else rows.get(key)
+        group = self._groups[table, key[:1]]
+        if key < group.end:
+            return group.rows.get(key)
+        self._count_read(group, table, key[:1])
+        return self._past.get(table, key)
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
-        return self._state_of(table, prefix).scan(table, prefix, after, limit)
+        if table in _TRADE_TABLES:
+            if (rows := self._announced_rows(table, prefix)) is None:
+                return self._state_of(prefix).scan(table, prefix, after, limit)
+            return [each for each in rows.items() if each[0].startswith(prefix) and each[0] > (after or b"")][:limit]
+        group = self._groups[table, prefix[:1]]
+        if group.end:
+            page = group.scan(prefix, after, limit)
+            if len(page) == limit or prefix + BEHIND_ALL <= group.end:
+                return page
+        self._count_read(group, table, prefix[:1])
+        return self._past.scan(table, prefix, after, limit)
 
-    def _state_of(self, table: int, prefix: bytes) -> Readable:
-        return self._records if table in TRADE_TABLES and prefix[:32] in self._rows[_INSTRUCTIONS] else self._past
+    def _state_of(self, prefix: bytes) -> Readable:
+        return self._records if prefix[:32] in self._rows[_INSTRUCTIONS] else self._past
+
+    def _announced_rows(self, table: int, start: bytes) -> Mapping[bytes, bytes] | None:
+        """Return a table's rows, in order, under the announced prefix of ``start``; None if there is no such prefix."""
+        for size in self._prefix_sizes:
+            if (batch := self._batches.get(prefix := start[:size])) is not None:
+                if table not in batch.rows:
+                    self._fetch_batch(batch, table)
+                return batch.rows[table][prefix]
+        return None
+
+    def _fetch_batch(self, batch: _Batch, table: int) -> None:
+        found, size = self._index.rows_beginning(table, batch.prefixes, self._height), len(batch.prefixes[0])
+        rows = batch.rows[table] = {prefix: {} for prefix in batch.prefixes}
+        for key, row in found:
+            rows[key[:size]][key] = row
+        if table == _INSTRUCTIONS:  # Most readers of a matched pair need its other half too.
+            principals = (row for _, data in found if (row := InstructionRow.decode(data)).is_principal)
+            self._announce(sorted({row.pair for row in principals if row.pair}))
+
+    def _count_read(self, group: _Group, table: int, prefix: bytes) -> None:
+        group.single_reads += 1
+        if group.single_reads % _READS_PER_PAGE or self._grouped_bytes > _MAX_GROUPED_BYTES:
+            return
+        page = self._past.scan(table, prefix, group.keys[-1] if group.keys else None, _GROUP_PAGE_ROWS)
+        group.rows.update(page)
+        group.keys += [key for key, _ in page]
+        group.end = page[-1][0] + b"\0" if len(page) == _GROUP_PAGE_ROWS else _END
+        self._grouped_bytes += sum([len(key) + len(row) for key, row in page])
+
+
+@cache
+def _empty_state() -> core.Version:
+    return core.empty_state(KEY_WIDTHS)

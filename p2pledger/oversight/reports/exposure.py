@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from copy import copy
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache
+from operator import itemgetter
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Asset
@@ -15,11 +16,11 @@ from p2pledger.market.conditions.parties import accounts_of, holder_of, sub_acco
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.names import party_text
-from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.amounts import amount_of
 
-_DEBTS: Final = ("trades", "payments", "loans", "overdue")
+_COLUMNS: Final = dict.fromkeys(("trades", "payments", "loans", "overdue", "secured", "conditional"), 0)
+_DEBTS: Final = itemgetter("trades", "payments", "loans", "overdue")
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,18 +67,19 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
     def named(account: bytes) -> str:
         return party_text(read.known, party if account in at_brokers else account)
 
-    sums: defaultdict[tuple[str, str, bytes], Counter[str]] = defaultdict(Counter)
+    sums: defaultdict[tuple[str, str, bytes], dict[str, int]] = defaultdict(_COLUMNS.copy)
     for feature in FEATURES:
         for each in () if isinstance(feature.exposure, NotApplicable) else feature.exposure(read):
             pair = each.creditor_name or named(each.creditor), named(each.debtor)
             is_wanted = each.asset.startswith(asset) and (not party or named(party) in pair)
             if each.amount and pair[0] != pair[1] and is_wanted:
                 sums[*pair, each.asset][each.column] += each.amount
-    gross = {place: sum(columns[name] for name in _DEBTS) for place, columns in sums.items()}
-    lines = []
-    for place, columns in sums.items():
+    gross = {place: sum(_DEBTS(columns)) for place, columns in sums.items()}
+    lines, to_amount = [], cache(amount_of)  # Most numbers are 0, or repeat.
+    for place in sorted(sums, key=lambda place: (place[2], -gross[place], place)):
         one, other, owed = place
+        columns, decimals = sums[place], read.decimals(owed)
         net = gross[place] - gross.get((other, one, owed), 0)
-        numbers = *(columns[name] for name in _DEBTS), gross[place], net, columns["secured"], columns["conditional"]
-        lines.append(Exposure(*place, *(amount_of(number, read.decimals(owed)) for number in numbers)))
-    return tuple(sorted(lines, key=lambda line: (line.asset, EXACT.minus(line.gross), line.creditor, line.debtor)))
+        numbers = *_DEBTS(columns), gross[place], net, columns["secured"], columns["conditional"]
+        lines.append(Exposure(*place, *[to_amount(number, decimals) for number in numbers]))
+    return tuple(lines)

@@ -10,7 +10,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain, groupby, starmap
+from itertools import batched, chain, groupby, starmap
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -33,7 +33,9 @@ _ENDED: Final = ("settled", "cancelled", "rejected")
 _NUMBERED: Final = re.compile(r"/[0-9]+\Z")
 """The numeric suffix in the reference of a part or an allocation."""
 _MAX_WINDOW_BLOCKS: Final = 1_024
-_WINDOW_EVENTS: Final = 10_000
+_WINDOW_EVENTS: Final = 50_000
+"""The pointers of a window's instructions are scattered, so in a large market each window reads most of their table."""
+_OPEN_AT_ONCE: Final = 8_192
 _MAX_CACHED: Final = 4_096
 
 
@@ -116,16 +118,16 @@ class Instructions:
 
         ``among`` limits them to these identifiers.
         """
-        index, height = self._index, self._read.block.height
+        height = self._read.block.height
         candidates = open_candidates(self._read) if among is None else among
-        for start in range(0, len(candidates), _WINDOW_EVENTS):
+        state = BulkState(self._index, height)
+        for keys in batched(candidates, _OPEN_AT_ONCE, strict=False):
             self._check_time()
-            keys, state = candidates[start : start + _WINDOW_EVENTS], BulkState(index, height)
-            state.fetch(fetch_pointers(index, keys, height))
+            state.read_ahead(InstructionRow.table, sorted(keys))
             books = Books(state)
-            rows = {key: row for key in keys if (row := books.row(InstructionRow, key))}
-            state.fetch(fetch_pointers(index, [row.pair for row in rows.values() if row.pair], height))
-            yield from (Found(key, row, height, books) for key, row in rows.items() if row.is_open and row.is_principal)
+            for key in keys:
+                if (row := books.row(InstructionRow, key)) and row.is_open and row.is_principal:
+                    yield Found(key, row, height, books)
 
     def ended(self, after: int, selection: Selection | None = None) -> Iterator[Change]:
         """Yield the settlements, cancellations and rejections above a height."""

@@ -10,6 +10,7 @@ from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.days import calendar_of, close_of
 from p2pledger.market.reading.readers import Reader
+from p2pledger.oversight.reports.bulk_state import BulkState
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day, read_time
@@ -23,7 +24,7 @@ The margin allows for an index that lags.
 
 def reading_at(past: Past, height: int, scope: Reader) -> Reading:
     """Return the context for reading the state after the block at a height, with a reader's permissions."""
-    return Reading(past.index.at(height), past.block_context(height), scope.key, scope)
+    return Reading(BulkState(past.index, height), past.block_context(height), scope.key, scope)
 
 
 def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:

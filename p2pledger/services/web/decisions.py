@@ -6,15 +6,19 @@ import re
 from dataclasses import make_dataclass
 from typing import TYPE_CHECKING, Final
 
+from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.features.parties.customers import broker_to_ask
+from p2pledger.market.overview.tasks import tasks_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.services.web.extensions import EXPLORERS
-from p2pledger.services.web.read_context import ReadContext
+from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Offset, Resource, page_of, read
 
 _PAGE: Final = 50
+_DECIDING: Final = [feature for feature in FEATURES if feature.explorer and feature.explorer.decisions]
+"""The features whose tasks can be decisions. Settlement's tasks would cost as much as a firm's open trades."""
 _DECLARED: Final = [kind for each in EXPLORERS for kind in each.decisions]
 _KINDS: Final = {task: kind for kind in _DECLARED for task in kind.tasks}
 
@@ -57,9 +61,9 @@ class OpenDecisions:
 
 def decisions(context: ReadContext, who: Account, after: Offset = 0) -> OpenDecisions:
     """A party's open elections, votes, withdrawals, sales and expiring options, the most urgent first."""
-    tasks, following = page_of(
-        tuple(each for each in context.view("tasks", who).lines if each.what in _KINDS), after, _PAGE
-    )
+    with refusals():
+        pending = tasks_in(context.read, who, _DECIDING).lines
+    tasks, following = page_of(tuple(each for each in pending if each.what in _KINDS), after, _PAGE)
     return OpenDecisions(context.time_ms, tuple(_decision(context, who, each) for each in tasks), following)
 
 

@@ -8,7 +8,7 @@ lost it for earlier heights.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from difflib import get_close_matches
@@ -23,10 +23,10 @@ from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.retention.views import explained
 from p2pledger.market.index.past import Past
-from p2pledger.market.index.reader import PastState
 from p2pledger.market.overview.directory import label_lines
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.oversight.reports.bulk_state import BulkState
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
@@ -54,14 +54,17 @@ class _Limited:
 
     is_metered = True
 
-    def __init__(self, state: PastState, until_s: float, max_rows: float = inf) -> None:
+    def __init__(self, state: BulkState, until_s: float, max_rows: float = inf) -> None:
         self._state, self._until_s, self._rows_left = state, until_s, max_rows
 
-    def _look(self) -> PastState:
+    def _look(self) -> BulkState:
         if self._rows_left <= 0 or time.monotonic() > self._until_s:
             hint = "Ask for less: a smaller page, one account instead of all"
             raise TooLong("the request exceeds its time limit", hint=hint)
         return self._state
+
+    def read_ahead(self, table: int, prefixes: Sequence[bytes]) -> None:
+        self._look().read_ahead(table, prefixes)
 
     def get(self, table: int, key: bytes) -> bytes | None:
         value = self._look().get(table, key)
@@ -100,7 +103,7 @@ class ReadContext:
 
     def reading(self, height: int) -> Reading:
         """Return a ``Reading`` of the state at another height, for the same reader and deadline."""
-        state = _Limited(self.past.index.at(height), self._until_s)
+        state = _Limited(BulkState(self.past.index, height), self._until_s)
         return Reading(state, self.past.block_context(height), self.scope.key, self.scope)
 
     def at(self, height: int) -> ReadContext:
@@ -113,7 +116,7 @@ class ReadContext:
     def limited(self, max_rows: int) -> ReadContext:
         """Return this context with a row budget. Reading raises ``TooLong`` once that is spent, or ``is_late``."""
         other = copy(self)
-        state = _Limited(self.past.index.at(self.height), self._until_s - ANSWER_S / 2, max_rows)
+        state = _Limited(BulkState(self.past.index, self.height), self._until_s - ANSWER_S / 2, max_rows)
         other.read = Reading(state, self.read.block, self.scope.key, self.scope)
         return other
 

@@ -30,7 +30,7 @@ from p2pledger.oversight.data import cache
 from p2pledger.oversight.data.arrow import batch_of, values_of
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES, DataTable
-from p2pledger.oversight.reports import instructions
+from p2pledger.oversight.reports import bulk_state, instructions
 from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.fails import AllocateBlock, SettlePart
@@ -47,6 +47,7 @@ from tests.market.trading import dvp, instruct
 from tests.market.walk import sides
 from tests.market.walk.room import Room, SeededDice
 from tests.market.walk.walker import Walker, cached_rows
+from tests.oversight.reports.small_batches import small_batches
 
 NETWORKS = (("pos", 0, 1), ("pos", 0, 1), ("pos", 0, 0), ("pos", 4, 1))
 """The engine, the rules version before an upgrade (0: none), and the days of retention (0: for ever)."""
@@ -139,6 +140,8 @@ def single_reads() -> Iterator[None]:
     """Switch off what the derivation of trades does only for speed."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(instructions, "fetch_pointers", lambda *_: {})
+        patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
+        patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
         patch.setattr(instructions, "open_candidates", lambda read: [each for each, _ in open_instructions(read)])
         patch.setattr(instructions, "_may_be_side", lambda found: found.row.origin is Origin.PARTY)
         yield
@@ -217,6 +220,8 @@ def compare(seed: int, directory: Path) -> Counter[str]:
         closing(Past.beside(directory)) as past,
     ):
         patch.setattr(cache, "PIECE_ROWS", draw.choice((1, 4, 30, 1_000)))
+        if seed % 4:
+            small_batches(patch)
         for stop in stops:
             node.finalise(stop - node.height)
             node.catch_up()

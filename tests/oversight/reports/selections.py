@@ -4,7 +4,7 @@
 
 Each walk is indexed, in every third one at first as release 0.7.0 does. Its questions are asked in the open network
 and in a closed one, by each kind of reader, for random periods. The expected answers come from the same index without
-its postings and lists, and those of audit trails from executing the blocks again.
+its postings, lists and bulk reads, and those of audit trails from executing the blocks again.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.runs import NEWEST
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed, keepers_of
-from p2pledger.oversight.reports import venues
+from p2pledger.oversight.reports import bulk_state, venues
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.oversight.reports.fails import fails
 from p2pledger.oversight.reports.names import party_text
@@ -45,7 +45,8 @@ from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.services.web.attention import attention
-from p2pledger.services.web.instructions import exceptions
+from p2pledger.services.web.instructions import due, exceptions
+from p2pledger.services.web.ladder import ladder
 from p2pledger.services.web.read_context import ReadContext
 from tests.market.index.contents import small_runs
 from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
@@ -57,6 +58,7 @@ from tests.market.walk.room import PEOPLE, Room, SeededDice
 from tests.market.walk.sessions import draw_session
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker, cached_rows
+from tests.oversight.reports.small_batches import small_batches
 
 TRADING = (*[Instruct] * 6, Transfer, PlaceOffer, TakeOffer, AllocateBlock, SettlePart, *NETTING_OPERATIONS)
 OTHER_READERS = ("regulator", "csdc", "issuer", "broker", "sse", "stranger")
@@ -163,6 +165,8 @@ class Questions:
             found = list(answer(contexts[0]))
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(venues, "may_have_failed", lambda status: True)
+                patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
+                patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
                 self.require_equal(kind, found, list(answer(contexts[1])), name, after, last, *about)
 
         wanted = draw.choice(({"party": party}, {"party": draw.choice([party, *sub_accounts])}))
@@ -175,6 +179,11 @@ class Questions:
             compare("exceptions", lambda each, who=who: all_exceptions(each, who), who)
         for kind in "failing_instruction", "blocked_instruction":
             compare("attention", lambda each, kind=kind: attention(each, kind, 1_000).lines, kind)
+        compare("exposures", lambda each: exposures(each.read))
+        if read.scope.may_read(party) and read.books.account(party):
+            compare("tasks", lambda each: each.view("tasks", party).lines, party)
+            compare("cash ladders", lambda each: ladder(each, party).lines, party)
+            compare("due trades", lambda each: due(each, party).lines, party)
         whole = exposures(read)
         expected = [each for each in whole if each.asset.startswith(asset)]
         self.require_equal("exposures", exposures(read, asset=asset), expected, name, last, asset)
@@ -215,6 +224,8 @@ def compare(seed, steps, directory):
     with pytest.MonkeyPatch.context() as patch:
         if seed % 2:
             small_runs(patch)
+        if seed % 5:
+            small_batches(patch)
         with closing(FedNode(directory, stage)) as node:
             write_index(node, draw, is_upgraded=seed % 3 == 2)
             with closing(WithoutSelections(node.index.path.parent, stage.genesis.network_id)) as plain:

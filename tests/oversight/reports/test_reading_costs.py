@@ -18,13 +18,13 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.services.web import instructions, reports
+from p2pledger.services.web import decisions, instructions, ladder, reports
 from p2pledger.services.web.read_context import ReadContext
 from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.walk.stage import LEAST_FEE
 
-DAVE = account("dave")
+ALICE, DAVE = account("alice"), account("dave")
 QUESTIONS = {
     "a party's trades": lambda context: reports.feed(context, party=DAVE).lines,
     "a security's trades": lambda context: reports.feed(context, asset=asset_text(SHARE)).lines,
@@ -34,7 +34,15 @@ QUESTIONS = {
     "fails": lambda context: reports.fails_report(context, first="1").lines,
     "venues": lambda context: [reports.venues_report(context)],
     "a party's trail": lambda context: trail_of(context, "dave"),
+    "a firm's decisions": lambda context: [decisions.decisions(context, ALICE)],
 }
+BULK_QUESTIONS = {
+    "a firm's tasks": lambda context: [context.view("tasks", ALICE)],
+    "a firm's cash ladder": lambda context: ladder.ladder(context, ALICE).lines,
+    "a firm's due trades": lambda context: instructions.due(context, ALICE, limit=1).lines,
+    "the market's exposure": lambda context: reports.exposure_report(context).lines,
+}
+"""These read all of Alice's open trades."""
 
 
 def trail_of(context, name):
@@ -88,11 +96,12 @@ def costs_in(directory, blocks_of_others):
         count(PastState, "get", "rows")
         count(PastState, "scan", "rows", len)
         count(packed_layer.PackedLayer, "rows_at", "rows", len)
+        count(packed_layer.PackedLayer, "rows_beginning", "rows", len)
         count(packed_layer, "decode_events", "events", len)
         count(packed_layer, "status_events_in", "events", len)
         count(core, "scan_batch", "batches")
         count(Queries, "rows", "round trips")
-        for name, ask in QUESTIONS.items():
+        for name, ask in (QUESTIONS | BULK_QUESTIONS).items():
             past = Past(node.genesis, NODE_KEY.public_key, node.finals, node.index)
             context = ReadContext(past, node.height, until_s=inf, config=load_config(directory))
             counts.clear()
@@ -112,3 +121,12 @@ def test_ten_times_the_trades_of_others_cost_nothing(costs, question):
     assert (many["events"], many["batches"]) == (few["events"], few["batches"])
     assert many["rows"] <= few["rows"] + 10, "pages of the state's indexes split"
     assert many["round trips"] <= 2 * few["round trips"] + 30, "a row is sought in a few more sorted runs"
+
+
+@pytest.mark.parametrize("question", BULK_QUESTIONS)
+def test_open_trades_share_their_round_trips(costs, question):
+    (_, few), (lines, many) = (each[question] for each in costs)
+    further_trades = 18 * 20
+    assert lines > 0
+    assert many["rows"] > few["rows"] + further_trades
+    assert many["round trips"] < few["round trips"] + further_trades
