@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 import shutil
+import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from itertools import cycle
 from statistics import median
 from typing import Final, NamedTuple
 from urllib.parse import quote
@@ -31,6 +30,14 @@ _CONNECTIONS: Final = 6
 """A browser's connections to one server."""
 _STATEMENT: Final = f"parties/{quote(INVESTOR)}/statement?first={FIRST_DAY}"
 _TRADES: Final = f"trades?party={quote(INVESTOR)}"
+_READER: Final = """
+import itertools, sys, urllib.request
+opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+print("started", flush=True)
+for url in itertools.cycle(sys.argv[1:]):
+    with opener.open(url) as response:
+        response.read()
+"""
 
 
 class Row(NamedTuple):
@@ -99,26 +106,28 @@ def _past(market: RunningMarket, investors: int) -> Iterator[Row]:
 
 
 def _settlement(market: RunningMarket, investors: int) -> Iterator[Row]:
-    """Compare the median latency of payments, alone and beside a reader that never pauses, in alternating rounds."""
+    """Compare the median latency of payments, alone and beside a reader that never pauses, in alternating rounds.
+
+    The reader has a process of its own. A thread would delay the paying client through their interpreter's lock.
+    """
     alone, beside = list[float](), list[float]()
-    with sync.connect(market.directory, member=BROKERS[0]) as ledger, ThreadPoolExecutor(1) as pool:
+    addresses = _TRADES, "exceptions", "trades?limit=50", "reports/fails"
+    reader = sys.executable, "-c", _READER, *(f"{market.url}/api/v1/{each}" for each in addresses)
+    with sync.connect(market.directory, member=BROKERS[0]) as ledger:
 
         def pay() -> list[float]:
             return [_time(lambda: ledger.transfer(*BROKERS[:2], CASH, "0.01").check()).seconds for _ in range(100)]
 
-        def read(done: threading.Event) -> None:
-            addresses = cycle((_TRADES, "exceptions", "trades?limit=50", "reports/fails"))
-            while not done.is_set():
-                market.get(next(addresses))
-
         for _ in range(3):
             alone += pay()
-            reading = pool.submit(read, done := threading.Event())
-            try:
-                beside += pay()
-            finally:
-                done.set()
-            reading.result()
+            with subprocess.Popen(reader, stdout=subprocess.PIPE) as process:
+                try:
+                    process.stdout.readline()
+                    beside += pay()
+                    if process.poll() is not None:
+                        sys.exit("the reader has failed")
+                finally:
+                    process.terminate()
     yield Row("a payment beside these queries", Answer(median(beside), 0), 1.1 * median(alone), "1.1 x without them")
 
 
