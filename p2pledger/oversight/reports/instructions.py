@@ -10,7 +10,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import batched, chain, groupby, starmap
+from itertools import chain, groupby, starmap
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -33,9 +33,11 @@ _ENDED: Final = ("settled", "cancelled", "rejected")
 _NUMBERED: Final = re.compile(r"/[0-9]+\Z")
 """The numeric suffix in the reference of a part or an allocation."""
 _MAX_WINDOW_BLOCKS: Final = 1_024
+_MAX_NEWEST_BLOCKS: Final = 64
+"""A list of the newest trades stops early. After many blocks without trades, it must not read a thousand full ones."""
 _WINDOW_EVENTS: Final = 50_000
 """The pointers of a window's instructions are scattered, so in a large market each window reads most of their table."""
-_OPEN_AT_ONCE: Final = 8_192
+_OPEN_AT_ONCE: Final = 10_000
 _MAX_CACHED: Final = 4_096
 
 
@@ -118,16 +120,16 @@ class Instructions:
 
         ``among`` limits them to these identifiers.
         """
-        height = self._read.block.height
+        index, height = self._index, self._read.block.height
         candidates = open_candidates(self._read) if among is None else among
-        state = BulkState(self._index, height)
-        for keys in batched(candidates, _OPEN_AT_ONCE, strict=False):
+        for start in range(0, len(candidates), _OPEN_AT_ONCE):
             self._check_time()
-            state.read_ahead(InstructionRow.table, sorted(keys))
+            keys, state = candidates[start : start + _OPEN_AT_ONCE], BulkState(index, height)
+            state.fetch(fetch_pointers(index, keys, height))
             books = Books(state)
-            for key in keys:
-                if (row := books.row(InstructionRow, key)) and row.is_open and row.is_principal:
-                    yield Found(key, row, height, books)
+            rows = {key: row for key in keys if (row := books.row(InstructionRow, key))}
+            state.fetch(fetch_pointers(index, [row.pair for row in rows.values() if row.pair], height))
+            yield from (Found(key, row, height, books) for key, row in rows.items() if row.is_open and row.is_principal)
 
     def ended(self, after: int, selection: Selection | None = None) -> Iterator[Change]:
         """Yield the settlements, cancellations and rejections above a height."""
@@ -162,6 +164,7 @@ class Instructions:
 
     def _blocks(self, heights: range, newest_first: bool) -> Iterator[tuple[int, list[Change]]]:
         heights, size = heights[:: -1 if newest_first else 1], 1
+        max_size = _MAX_NEWEST_BLOCKS if newest_first else _MAX_WINDOW_BLOCKS
         while heights:
             window, heights = heights[:size], heights[size:]
             found = dict(self._changes(*sorted((window[0], window[-1]))))
@@ -171,7 +174,7 @@ class Instructions:
                     self._check_time()
                 yield height, found.get(height, [])
             is_small = sum(map(len, found.values())) < _WINDOW_EVENTS
-            size = min(2 * size, _MAX_WINDOW_BLOCKS) if is_small else max(1, size // 2)
+            size = min(2 * size, max_size) if is_small else max(1, size // 2)
 
     def _find_records(self, blocks: Mapping[int, Sequence[Change]]) -> None:
         """Look up the records of the instructions that end in these blocks. Pointers are scattered, so do it once."""
