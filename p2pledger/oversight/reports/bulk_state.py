@@ -170,8 +170,8 @@ class BulkState:
         for key, row in found:
             rows[key[:size]][key] = row
         if table == _INSTRUCTIONS:  # Most readers of a matched pair need its other half too.
-            principals = (row for _, data in found if (row := InstructionRow.decode(data)).is_principal)
-            self._announce(sorted({row.pair for row in principals if row.pair}))
+            decoded = (InstructionRow.decode(row) for _, row in found)
+            self._announce(sorted({each.pair for each in decoded if each.pair and each.is_principal}))
 
     def _count_read(self, group: _Group, table: int, prefix: bytes) -> None:
         group.single_reads += 1
