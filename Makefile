@@ -8,6 +8,7 @@
 #   make test-changed  the slow tests of the folders that changed since a commit, by default HEAD   SINCE=origin/main
 #   make test-share  the slow and full-size tests of one CI run; by default this commit's   SHARE=3
 #   make test-docs  the commands of every page, also of the last release  PYTEST_ARGS='-k netting'
+#   make mutants  the small bugs in changed rules that the quick tests survive   SINCE=origin/main MUTANTS_ARGS='--sample 50'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make figures  rewrites the main tables of the performance page, in up to two hours   FIGURES_ARGS=--quick
@@ -47,6 +48,7 @@ FUZZ_SECONDS ?= 30
 CLANG ?= clang-22
 BENCH_ARGS ?=
 FIGURES_ARGS ?=
+MUTANTS_ARGS ?=
 WALK_ARGS ?=
 TWINS_ARGS ?=
 CAMPAIGN_ARGS ?=
@@ -90,7 +92,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-changed test-share test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign linearizability model tsan clang aarch64 lowest dist test-dist lock clean environment again
+.PHONY: help demo test test-slow test-all test-full test-changed test-share test-docs mutants docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign linearizability model tsan clang aarch64 lowest dist test-dist lock clean environment again
 again:
 
 help:
@@ -127,6 +129,9 @@ test-share: $(TOOLS_STAMP)
 
 test-docs: $(TOOLS_STAMP)
 	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py tests/released/test_manual.py $(PYTEST_ARGS)
+
+mutants: $(TOOLS_STAMP)
+	@$(BIN)/python -m tests.mutation --since '$(SINCE)' $(MUTANTS_ARGS)
 
 docs: $(PIP_STAMP)
 	@$(PIP) --group docs
