@@ -12,6 +12,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.tables import Account, Asset
 from p2pledger.market.gas import GasBudget
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.market.steps import StepBudget
 from p2pledger.primitives.applications.usage import Usage
 from p2pledger.primitives.chain.versions import Gate
@@ -44,26 +45,36 @@ class MatchBudget:
 class WorkMeter:
     """The current transaction's cost as reported by the rules, for its surcharge (``surcharges.py``).
 
-    ``is_counted`` is set only while surcharges apply, from rules version 6 on. A rule sets ``is_unusual`` exactly where
-    the compiled core leaves a simple transaction to Python. ``work`` is that of its matches, legs and searches.
+    ``is_counted`` is set only while surcharges apply, from rules version 6 on. ``work`` is that of the transaction's
+    matches, legs and searches.
     """
 
     is_counted: bool = False
     is_simple: bool = False
-    is_unusual: bool = False
+    has_unusual_input: bool = False
+    """Whether an operation or the state meets a predicate of ``settlement/unusual.py``, which alone sets this."""
+    slow_path: SlowPath | None = None
+    """The last slow path that a rule has taken."""
     work: int = 0
     limit: int = 0
 
     def begin(self, limit: int, *, is_simple: bool) -> None:
         """Start to count a transaction."""
-        self.is_counted, self.is_simple, self.is_unusual, self.work, self.limit = True, is_simple, False, 0, limit
+        self.is_counted, self.is_simple, self.work, self.limit = True, is_simple, 0, limit
+        self.has_unusual_input, self.slow_path = False, None
+
+    def note(self, path: SlowPath) -> None:
+        """Record that a rule takes a branch which the compiled core leaves to Python."""
+        self.slow_path = path
+
+    @property
+    def is_unusual(self) -> bool:
+        """Whether the compiled core must leave the transaction to Python, if it is simple."""
+        return self.has_unusual_input or self.slow_path is not None
 
     @property
     def is_still_simple(self) -> bool:
-        """Whether rules still need to check for cases that set ``is_unusual``.
-
-        It is true for a simple transaction until such a case is found.
-        """
+        """Whether the transaction is simple and not yet unusual. Otherwise no further case can change its surcharge."""
         return self.is_simple and not self.is_unusual
 
     def has_room(self, work: int) -> bool:

@@ -60,11 +60,7 @@ from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.features.settlement.indexes import NewSide
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
-from p2pledger.market.features.settlement.matching.match_index import (
-    FREE_SEARCH_STEPS,
-    MAX_SIMILAR,
-    USUAL_TOLERANCE_BITS,
-)
+from p2pledger.market.features.settlement.matching.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.matching.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
 from p2pledger.market.features.settlement.matching.terms import MAX_COUNTERPARTS, MAX_NEIGHBOURS
 from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction, MatchingUpgrade
@@ -88,7 +84,6 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
-from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
@@ -100,7 +95,17 @@ from p2pledger.primitives.chain.idempotency import MAX_COMPARED
 from p2pledger.primitives.chain.parameters import DEFAULT_IDEMPOTENCY_DAYS, Parameters
 from p2pledger.primitives.chain.transactions import MAX_REFERENCE_BYTES
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
+from p2pledger.primitives.chain.work import (
+    FREE_SEARCH_STEPS,
+    LEGS_IN_BASE_COST,
+    MATCH_WORK,
+    MAX_EFFORT,
+    USUAL_CLIENTS,
+    USUAL_LINKS,
+    USUAL_ORDER_VALUE_BITS,
+    USUAL_SETTLED_LEGS,
+    USUAL_TOLERANCE_BITS,
+)
 from p2pledger.primitives.market import channels, trading
 from p2pledger.primitives.market.actions import ActionKind, Rounding
 from p2pledger.primitives.market.approvals import MAX_STEPS
@@ -281,6 +286,10 @@ def header() -> str:
         "MAX_AFFIRMED_LISTED": MAX_AFFIRMED_LISTED,
         "FREE_SEARCH_STEPS": FREE_SEARCH_STEPS,
         "USUAL_TOLERANCE_BITS": USUAL_TOLERANCE_BITS,
+        "LEGS_IN_BASE_COST": LEGS_IN_BASE_COST,
+        "USUAL_CLIENTS": USUAL_CLIENTS,
+        "USUAL_LINKS": USUAL_LINKS,
+        "USUAL_ORDER_VALUE_BITS": USUAL_ORDER_VALUE_BITS,
     }
     programs = {
         "PROGRAM_ROW": ProgramRow.kind,

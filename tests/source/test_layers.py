@@ -22,8 +22,9 @@ LAYERS = {
     " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__ server",
     "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
     " < directory rpc < gossip server",
-    "market": "gas steps securities < rule < holdings contracts < conditions containment < move reading < feature"
-    " < features < catalogue < sweep overview < agenda < execution history < serving proofs < index < application",
+    "market": "gas steps securities slow_paths < rule < holdings contracts < conditions containment < move reading"
+    " < feature < features < catalogue < sweep overview < agenda < execution history < serving proofs < index"
+    " < application",
     "client": "programs risks < api < light < confidential replica < access",
     "oversight": "reports < contract_texts data pfmi < verification",
     "services": (

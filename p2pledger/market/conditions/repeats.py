@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
 from p2pledger.market.rule import BlockContext
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import AgreeContract
@@ -77,7 +78,7 @@ def repeated_ids(books: Books, block: BlockContext, operation: _Repeatable, send
     public_id, kind, key = _locate(operation, sender)
     if (row := books.row(kind, key)) is None:
         return [public_id]
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.PRIVATE_REPEAT)
     return [public_id, row.identifier] if has_derived_salt(operation) else [public_id]
 
 

@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.membership import wind_down_reason
 from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.drafts import StampDraft
 from p2pledger.primitives.reasons import Reason
@@ -45,7 +46,7 @@ def require_customer_business(
     if operation is not None and (name := operation_name(type(operation))) not in CUSTOMER_OPERATIONS:
         raise Refused(Reason.BAD_CUSTODY, f"a sub-account cannot sign {name}")
     if (reason := wind_down_reason(books, account)) is not None:
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.WIND_DOWN)
         is_plain = all(isinstance(each, Transfer | Lock | Release | StampDraft) for each in transaction)
         if is_plain or (operation is not None and not operation.is_allowed_for_expelled(account)):
             raise Refused(reason)

@@ -48,6 +48,7 @@ from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag, asset_flags
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -215,7 +216,7 @@ def note_ex_claims(books: Books, block: BlockContext, trade: TradeDescription) -
         if is_bound(books, block, buyer, agreed) and not account_flags(books, seller, buyer) & _SEGREGATED:
             for identifier, action in actions[asset]:
                 if action.ex_ms <= (trade.priced_ms or block.time_ms):
-                    block.effort.is_unusual = True
+                    block.effort.note(SlowPath.EX_DATE_CLAIM)
                     _add_claim(books, block, identifier, action, MarketClaim(buyer, seller, units))
 
 

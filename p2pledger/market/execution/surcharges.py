@@ -9,8 +9,8 @@ decides whether the rules in Python are needed, which take a hundred times longe
     GUARDED      meets any other flag                          always                ``block_full``
 
 From rules version 6 on, orders and debts count only in the assets that they concern, and more transactions are simple.
-For instructions and trading orders the rules themselves report an unusual case (``WorkMeter`` in market/rule.py), which
-makes the transaction GUARDED. Their everyday refusals are free. Every transaction that runs in Python, simple or not,
+Instructions and trading orders count as GUARDED in the unusual cases that ``features/settlement/unusual.py`` and
+``market/slow_paths.py`` list. Their everyday refusals are free. Every transaction that runs in Python, simple or not,
 also pays for the matches and searches that its charge does not cover.
 
 All of this depends on the state and the transaction, never on the core that runs it. A core leaves each transaction

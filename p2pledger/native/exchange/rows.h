@@ -31,6 +31,7 @@ struct p2l_book_terms {
     int members_only, is_halted, must_close;
 };
 int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_book_terms *terms);
+static_assert(USUAL_ORDER_VALUE_BITS == 64, "an order is unusual exactly if its value overflows");
 /* The money for a quantity at a price; 0 if it exceeds 64 bits. */
 uint64_t p2l_book_value(const struct p2l_book_terms *terms, uint64_t quantity, uint64_t price);
 

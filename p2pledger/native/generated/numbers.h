@@ -307,6 +307,10 @@ enum {
     MAX_AFFIRMED_LISTED = 16,
     FREE_SEARCH_STEPS = 64,
     USUAL_TOLERANCE_BITS = 59,
+    LEGS_IN_BASE_COST = 16,
+    USUAL_CLIENTS = 4,
+    USUAL_LINKS = 2,
+    USUAL_ORDER_VALUE_BITS = 64,
 };
 
 /* Kinds of limits. */

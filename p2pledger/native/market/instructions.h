@@ -9,8 +9,11 @@
 #include "messagepack.h"
 #include "generated/numbers.h"
 
-/* Instructions of more legs are left to the rules in Python. The participants are both sides, and each leg's deliverer. */
-enum { P2L_LEGS_MAX = 16, P2L_PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
+/* The core leaves an instruction to the rules in Python if it exceeds one of these sizes. They are the protocol's limits of a
+ * usual instruction (settlement/unusual.py): a core with more room would omit a surcharge, and fork the chain. */
+enum { P2L_LEGS_MAX = LEGS_IN_BASE_COST, P2L_CLIENTS_MAX = 32 * USUAL_CLIENTS, P2L_LINKS_MAX = 32 * USUAL_LINKS };
+/* The participants are both sides, and each leg's deliverer. */
+enum { P2L_PARTICIPANTS_MAX = 2 + P2L_LEGS_MAX };
 
 /* The operation, as it stands in scanned bytes. */
 struct p2l_instruct {
@@ -46,8 +49,9 @@ struct p2l_moment {
 
 /* A row of INSTRUCTIONS. Its pointers point into `terms`, so it is never copied. A longer `moved` is left to Python. */
 enum { P2L_TERMS_MAX = 34 + 1 + 34 + 37 + 5 + 5 + 17 + 9 + 3, P2L_RULE_MAX = 64, P2L_CLOSURES_MAX = 255 };
-enum { P2L_OWN_REFERENCE_MAX = 35, P2L_FIRMS_MAX = 64 + 2 * P2L_LEGS_MAX, P2L_FIFTH_SCHEMA_MAX = 2 + P2L_FIRMS_MAX + 34 + 66 + 2 };
-enum { P2L_CLIENTS_MAX = 4 * 32, P2L_SIXTH_SCHEMA_MAX = 34 + 1 + 2 + P2L_CLIENTS_MAX + 1 };
+enum { P2L_OWN_REFERENCE_MAX = 35, P2L_FIRMS_MAX = 64 + 2 * P2L_LEGS_MAX };
+enum { P2L_FIFTH_SCHEMA_MAX = 2 + P2L_FIRMS_MAX + 34 + 2 + P2L_LINKS_MAX + 2 };
+enum { P2L_SIXTH_SCHEMA_MAX = 34 + 1 + 2 + P2L_CLIENTS_MAX + 1 };
 enum {
     P2L_INSTRUCTION_MAX = 640 + 2 + P2L_CLOSURES_MAX + 3 + P2L_OWN_REFERENCE_MAX + 66 + 9 + P2L_FIFTH_SCHEMA_MAX + P2L_SIXTH_SCHEMA_MAX
 };
@@ -75,12 +79,14 @@ struct p2l_instruction {
     uint8_t own_reference[P2L_OWN_REFERENCE_MAX], former_digests[64];
     uint64_t first_trade_day;
     size_t firms_size, stated_digest_size, links_size;
-    uint8_t firms[P2L_FIRMS_MAX], stated_digest[32], links[64];
+    uint8_t firms[P2L_FIRMS_MAX], stated_digest[32], links[P2L_LINKS_MAX];
     size_t venue_size, clients_size;
     uint8_t venue[32], clients[P2L_CLIENTS_MAX];
     int is_otc;
     uint8_t moved[P2L_CLOSURES_MAX]; /* the closed days that postponed it, as text */
 };
+static_assert(P2L_FIRMS_MAX <= UINT8_MAX && P2L_CLIENTS_MAX <= UINT8_MAX && P2L_LINKS_MAX <= UINT8_MAX,
+              "a row states the length of these fields in one byte");
 /* The row that such an operation begins; 0 if its terms are too long for one. */
 int p2l_instruction_begin(struct p2l_instruction *row, const struct p2l_instruct *operation);
 /* The `side_subject` of settlement/indexes.py. */

@@ -6,6 +6,8 @@
 
 #include "market/instructions.h"
 
+static_assert(P2L_LEGS_MAX <= UINT64_MAX >> USUAL_TOLERANCE_BITS, "the differences of all legs add up within 64 bits");
+
 enum { P2L_ACCOUNT_BYTES = 16 };
 enum {
     P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) + 2 * 3 +

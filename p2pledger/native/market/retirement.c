@@ -269,7 +269,7 @@ static void retire_half(struct p2l_state *state, struct p2l_sweep *sweep, const 
 static int remember_own_references(struct p2l_state *state, struct p2l_sweep *sweep, const struct p2l_instruction *row)
 {
     static const uint8_t UPGRADE[KEY] = {MATCHING_UPGRADE};
-    struct p2l_instruction followers[3];
+    struct p2l_instruction followers[1 + USUAL_LINKS];
     struct p2l_span value;
     int count = 0;
     if (!p2l_state_get(state, SHARED, UPGRADE, &value))

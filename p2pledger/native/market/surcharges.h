@@ -1,5 +1,6 @@
 /* Which simple transactions bear a surcharge, as in market/execution/surcharges.py. The core must leave each of them to Python,
- * which counts them. Instructions and trading orders do that themselves in their unusual cases (WorkMeter in market/rule.py). */
+ * which counts them. Instructions and trading orders do that themselves in their unusual cases, which settlement/unusual.py
+ * and market/slow_paths.py list. */
 
 #ifndef P2L_SURCHARGES_H
 #define P2L_SURCHARGES_H

@@ -63,6 +63,22 @@ MAX_EFFORT: Final = 128 * MATCH_WORK
 exceed its work limit.
 """
 
+# The limits of a usual transaction. Beyond one of them, a simple transaction bears a surcharge.
+USUAL_SETTLED_LEGS: Final = 4
+"""The number of legs that the charge of a simple *settle* covers: both sides of a trade, and their fees."""
+USUAL_CLIENTS: Final = 4
+"""The number of the other firm's accounts that a side names."""
+USUAL_LINKS: Final = 2
+"""The number of sides that are linked to a trade."""
+USUAL_TOLERANCE_BITS: Final = 59
+"""The size of a tolerance. Above it, the differences of 16 legs may exceed 64 bits."""
+USUAL_ORDER_VALUE_BITS: Final = 64
+"""The size of a trading order's value, in the smallest units of its money."""
+FREE_SEARCH_STEPS: Final = 64
+"""The length of a search for a counterpart. A step enters a tolerance class, compares a row, or halves a range of cash
+amounts.
+"""
+
 _PLAIN_OPERATIONS: Final = frozenset({"transfer", "lock", "release"})
 SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
     {**dict.fromkeys(sorted(_PLAIN_OPERATIONS), SIMPLE_OPERATION_WORK), "allocate": 15, "cross": 30}

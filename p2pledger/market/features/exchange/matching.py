@@ -21,13 +21,6 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.concerns import (
-    RULED_ACCOUNT,
-    RULED_ASSET,
-    account_flags,
-    is_concerned,
-    trading_flags,
-)
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.conditions.trades import note_ex_claims
@@ -48,12 +41,13 @@ from p2pledger.market.features.exchange.rows import (
     side_key,
     ticker_of,
 )
+from p2pledger.market.features.settlement.unusual import note_fill, note_order
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.market.holdings.flags import asset_flags
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_no_overflow
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -119,18 +113,11 @@ class OrderBook:
         bid, ask = (next(self.levels(side), None) for side in Side)
         return bid is not None and ask is not None and bid[0] >= ask[0]
 
-    def note_flags(self, account: bytes, side: Side) -> None:
-        """Mark the transaction as unusual if flags of the book's assets or of the account keep the core from executing
-        the order.
-        """
-        books, row, effort = self.books, self.row, self.block.effort
-        if effort.is_still_simple:
-            flags, reserved = trading_flags(books, account), row.money if side is Side.BUY else row.security
-            is_guarded = (
-                flags & ~RULED_ACCOUNT
-                or (asset_flags(books, row.money) | asset_flags(books, row.security)) & ~RULED_ASSET
-            )
-            effort.is_unusual |= bool(is_guarded) or is_concerned(books, flags, reserved, account)
+    def note_order(self, account: bytes, side: Side) -> None:
+        """Report an order that is entered, cancelled or met, for the transaction's surcharge."""
+        money, security = self.row.money, self.row.security
+        reserved, wanted = (money, security) if side is Side.BUY else (security, money)
+        note_order(self.books, self.block, account, reserved, wanted)
 
     def add(self, identifier: bytes, order: TradingOrder) -> None:
         """Reserve the money or the units of a new order, and queue it."""
@@ -185,18 +172,15 @@ class OrderBook:
             try:
                 require_may_fill(self.books, self.block, self.row, *own, quantity, price, opposite.order.account)
             except Refused as refusal:
-                self.block.effort.is_unusual = True
+                self.block.effort.note(SlowPath.FILL_REFUSED)
                 self.cancel(own, refusal)
                 return
         self._fill(*((older, newer) if older.order.side is Side.BUY else (newer, older)), quantity, price)
 
     def _fill(self, bid: Resting, ask: Resting, quantity: int, price: int) -> None:
         books, row, buyer, seller = self.books, self.row, bid.order.account, ask.order.account
-        value, effort = row.value_of(quantity, price), self.block.effort
-        if effort.is_still_simple and (flags := account_flags(books, buyer, seller)):
-            effort.is_unusual |= any(
-                is_concerned(books, flags, each, buyer, seller) for each in (row.security, row.money)
-            )
+        value = row.value_of(quantity, price)
+        note_fill(books, self.block, buyer, seller, (row.security, row.money))
         move(books, self.block, delivery(ask.id, row.security, seller, buyer, quantity))
         move(books, self.block, delivery(bid.id, row.money, buyer, seller, value))
         note_ex_claims(books, self.block, describe_fill(row, seller, buyer, quantity, price))

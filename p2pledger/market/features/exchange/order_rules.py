@@ -38,10 +38,12 @@ from p2pledger.market.features.exchange.rows import (
 from p2pledger.market.features.exchange.uncrossing import begin, require_idle
 from p2pledger.market.features.exchange.venue_rules import is_venue_of
 from p2pledger.market.features.settlement.credit.commitments import Position
+from p2pledger.market.features.settlement.unusual import note_cancellation, note_order_value
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import AccountFlag
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.rule import BlockContext, Refused, require_account, require_amount, require_asset
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK
 from p2pledger.primitives.codec import U64_MAX
@@ -120,7 +122,7 @@ class EnterTradingOrderRule:
     def execute(self, books: Books, operation: EnterTradingOrder, block: BlockContext) -> None:
         book, identifier = OrderBook(books, block, operation.book), operation.id
         row, account = book.row, operation.account or operation.by
-        book.note_flags(account, operation.side)
+        book.note_order(account, operation.side)
         position = None if account == operation.by else _require_may_sign_for(books, block, operation, row)
         if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
             raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
@@ -136,7 +138,7 @@ class EnterTradingOrderRule:
         note_private_id(books, block, operation)
         ticker, price = book.ticker, _limit_of(operation, row)
         _require_sound(books, block, operation, row)
-        block.effort.is_unusual |= row.value_of(operation.quantity, price) > U64_MAX
+        note_order_value(block, row.value_of(operation.quantity, price))
         order = TradingOrder(
             *(book.id, account, operation.side, price, operation.quantity, 0, 0, ticker.sequence + 1),
             *(operation.time_in_force, operation.expires_ms, operation.self_trade, block.time_ms),
@@ -171,7 +173,7 @@ def _require_may_sign_for(
         commitment = None
     if is_venue and commitment is not None and block.has(Gate.RESERVATIONS_SERVE_BOOKS):
         if commitment.is_capped or (is_authorised and position.available(books, commitment)):
-            block.effort.is_unusual = True
+            block.effort.note(SlowPath.ORDER_ON_COMMITMENT)
             return position
     if not is_authorised:
         raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
@@ -244,15 +246,16 @@ def _match(book: OrderBook, identifier: bytes, order: TradingOrder) -> None:
         price = resting.order.price
         if rest is None or (price > order.price if order.side is Side.BUY else price < order.price):
             break
-        book.note_flags(resting.order.account, resting.order.side)
+        book.note_order(resting.order.account, resting.order.side)
         cost = 0 if count < INCLUDED_MATCHES else _match_cost(book, order, resting.order)
         work = MATCH_WORK * (cost or effort.is_simple)  # The charge of a simple transaction covers no match in Python.
         is_too_costly = count < MAX_MATCHES and not effort.has_room(work)
-        effort.is_unusual |= is_too_costly
+        if is_too_costly:
+            effort.note(SlowPath.MATCH_LIMIT)
         if count == MAX_MATCHES or is_too_costly or not budget.take(cost):
             # Without any room for effort, a later block will have some.
             if order.time_in_force is TimeInForce.FOK and (count == MAX_MATCHES or (is_too_costly and effort.limit)):
-                effort.is_unusual = True
+                effort.note(SlowPath.MATCH_LIMIT)
                 raise Refused(Reason.NOT_FILLED, f"fill-or-kill meets at most {count} orders")
             is_cut_short = True
             break
@@ -306,8 +309,8 @@ class CancelTradingOrderRule:
         permissions.require(books, block, operation.by, operation.code)
         resting = _require_open(books, block, operation.order)
         book, order = OrderBook(books, block, resting.order.book), resting.order
-        book.note_flags(order.account, order.side)
-        block.effort.is_unusual |= operation.by not in (order.account, book.row.venue)
+        book.note_order(order.account, order.side)
+        note_cancellation(block, operation.by, order.account, book.row.venue)
         if operation.by != order.account and not is_venue_of(books, book.row, operation.by):
             raise Refused(Reason.NOT_A_PARTICIPANT)
         if not (book.row.is_halted or (block.has(Gate.DAY_ORDERS_END_WITH_DAY) and current_stop(books))):

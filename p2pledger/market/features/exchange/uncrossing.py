@@ -44,6 +44,7 @@ from p2pledger.market.features.exchange.rows import (
 from p2pledger.market.features.exchange.terms import with_reference_price
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce, TradingOrderStatus
@@ -70,7 +71,8 @@ def require_idle(book: OrderBook) -> None:
     if work_of(book) is None:
         return
     begun = {key for table, key in book.books.written_keys() if table is Uncrossing.table and key[0] == Uncrossing.kind}
-    book.block.effort.is_unusual |= bool(begun)
+    if begun:
+        book.block.effort.note(SlowPath.OWN_UNCROSSING)
     if Uncrossing.key(book.id) in begun:
         raise Refused(Reason.BOOK_CLOSED, "the book is uncrossing: needs a separate transaction")
     raise Refused(Reason.BLOCK_FULL, "the book is uncrossing")

@@ -76,6 +76,7 @@ from p2pledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
+from p2pledger.market.features.settlement.unusual import note_change, note_match
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import BlockContext, Refused, require_asset, truncate_rule_name
@@ -157,7 +158,7 @@ def match_instruction(
     """Mark an instruction as matched, and schedule its settlement. ``last`` is the side that came last, if any."""
     use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
     calendar = require_calendar(books, row.calendar)
-    block.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
+    note_match(block, calendar, row)
     row = moved_on(books, row)
     is_ready = row.affirmed == row.participants and not row.holds
     due_ms = first_attempt_ms(books, calendar, row.effective_day, block.time_ms, block.rules_version, is_ready=is_ready)
@@ -189,7 +190,7 @@ def wait_for_counterpart(
         other, text = neighbour
         reason = IsoReason(text)
         other_row = require_instruction(books, other)
-        block.effort.is_unusual |= bool(other_row.transformed_ms)
+        note_change(block, other_row)
         books.put(InstructionRow, other, replace(other_row, reason=reason))
     put_instruction(books, identifier, replace(row, reason=reason))
 
@@ -224,8 +225,8 @@ def merge_pair(
         head = carry(books, principal, head, account, AffirmationRow(agrees, affirmation.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
     calendar = require_calendar(books, head.calendar)
-    block.effort.is_unusual |= bool(head.transformed_ms or tail.transformed_ms)
-    block.effort.is_unusual |= calendar.closed_day(head.effective_day) is not None
+    note_change(block, head, tail)
+    note_match(block, calendar, head)
     head = moved_on(books, head)
     day = max(head.effective_day, tail.effective_day)
     head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))

@@ -104,7 +104,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.features.settlement.transformation import with_redemptions
-from p2pledger.market.features.settlement.unusual import charge_legs, is_unusual_settlement
+from p2pledger.market.features.settlement.unusual import charge_legs, note_settlement
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind
@@ -495,8 +495,7 @@ class SettleRule:
         permissions.require(books, block, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
-        if block.effort.is_still_simple:
-            block.effort.is_unusual = is_unusual_settlement(books, identifier, row)
+        note_settlement(books, block, identifier, row)
         if has_settled_early(books, block, row):
             return
         charge_legs(block.effort, row)

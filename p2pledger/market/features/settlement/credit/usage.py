@@ -44,6 +44,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_no_overflow
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -377,7 +378,8 @@ def draw_commitments(books: Books, block: BlockContext, identifier: bytes, row: 
             position.write(books, _freed(commitment, use.committed))
             _put_use(books, identifier, index, replace(use, committed=0))
             there = min(use.committed, position.units(books, commitment))
-            block.effort.is_unusual |= there < use.committed
+            if there < use.committed:
+                block.effort.note(SlowPath.COMMITTED_UNITS_GONE)
             position.give_back(books, block, commitment, there, operation)
 
 

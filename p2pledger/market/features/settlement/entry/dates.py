@@ -16,6 +16,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.calendars import Lateness
@@ -42,7 +43,7 @@ def require_timely(books: Books, block: BlockContext, identifier: bytes, operati
     missed = first_missed(books, assets, day)
     if day >= horizon_day(books) and not missed:
         return
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.OLD_TRADE_DATE)
     row = require_instruction(books, identifier)
     # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
     if not row.pair or (row.is_side and row.reference and not _has_named_trade(books, identifier, row)):
@@ -63,7 +64,7 @@ def _require_no_forgotten_trade(books: Books, block: BlockContext, identifier: b
     days_before = upgrade.time_ms // DAY_MS - operation.settle_day
     if not (operation.own_reference and operation.reference and days_before > 0):
         return
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.DUE_BEFORE_TRADE_KEYS)
     row = require_instruction(books, identifier)
     may_have_retired = horizon_day(books) and days_before >= block.spec.parameters.retention_days
     if may_have_retired and not (row.conflict or _has_named_trade(books, identifier, row)):

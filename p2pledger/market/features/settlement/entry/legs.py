@@ -42,6 +42,7 @@ from p2pledger.market.features.settlement.rows import (
     settlement_day,
 )
 from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
@@ -122,7 +123,7 @@ def _enter(books: Books, block: BlockContext, identifier: bytes, row: Instructio
     )
     if names_defaulter(books, block, identifier, row):
         # A status, not a refusal: a venue's other trades in the same transaction stand.
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.DEFAULTER)
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
         return
     if row.origin is Origin.VENUE:

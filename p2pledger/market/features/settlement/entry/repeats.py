@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.matching.match_index import MAX_SIMILA
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Instruct, Leg, message_salt, own_reference_salt
@@ -93,7 +94,7 @@ def side_prefixes(books: Books, block: BlockContext, sender: bytes, trade_day: i
 
 def _require_not_sent_by(books: Books, block: BlockContext, operation: Instruct, sender: bytes) -> None:
     for part in side_prefixes(books, block, sender, operation.trade_day, operation.own_reference):
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.USED_OWN_REFERENCE)
         subject = own_reference_subject(sender, operation.trade_day, operation.own_reference)
         digest, firm = operation.digest, _compared_as(books, block, operation)
         for key, row in islice(books.rows(InstructionRow, part), 2):

@@ -15,7 +15,6 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
-from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
@@ -80,8 +79,9 @@ from p2pledger.market.features.settlement.rows import (
     settlement_day,
     split_identifiers,
 )
-from p2pledger.market.features.settlement.unusual import has_unusual_legs, has_unusual_rows
+from p2pledger.market.features.settlement.unusual import note_affirmation, note_entry
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_account
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
@@ -157,7 +157,7 @@ def _with_implied_counterparty(books: Books, block: BlockContext, operation: Ins
     """
     if operation.counterparty or not operation.own_reference or operation.origin is not Origin.PARTY:
         return operation
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.IMPLIED_COUNTERPARTY)
     others = [leg.giver for leg in operation.legs if holder_of(books, leg.giver) != holder_of(books, operation.by)]
     if len(operation.legs) < operation.leg_count or len({holder_of(books, account) for account in others}) != 1:
         return operation
@@ -177,10 +177,7 @@ def _begin(books: Books, block: BlockContext, identifier: bytes, operation: Inst
             raise Refused(Reason.SELF_TRADE)
     calendar = require_calendar(books, operation.calendar)
     day, today = operation.settle_day, calendar.day_of(block.time_ms)
-    if block.effort.is_still_simple:
-        is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
-        is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
-        block.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
+    note_entry(books, block, operation, calendar)
     if day < today and may_be_overdue(operation, calendar, block):
         day = calendar.business_day_from(today)
     if operation.settle_day < operation.trade_day or day < today:
@@ -270,12 +267,7 @@ class AffirmRule:
             raise Refused(Reason.BAD_LEGS)
         if not _is_right_digest(books, block, operation, identifier, row):
             raise Refused(Reason.BAD_LEGS)
-        if block.effort.is_still_simple:
-            is_odd = operation.legs != row.legs_digest or bool(
-                row.transformed_ms or row.conflict or affirmation.held_for
-            )
-            is_odd |= has_unusual_rows(books, row)
-            block.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
+        note_affirmation(books, block, operation, identifier, row, affirmation)
         if block.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, block, operation, identifier, row, affirmation):
             return
         if affirmation.affirmed:
@@ -313,11 +305,10 @@ def _answers_doubt(
     The instruction is a venue's report, or the sender's own side without a place of trade. Such a side becomes over the
     counter. This lets programs that cannot state a place of trade end the doubt.
     """
-    block.effort.is_unusual |= row.is_unmatched and operation.separate and affirmation.affirmed
     is_own_side = row.is_side and operation.account == row.by and operation.separate and not (row.venue or row.otc)
     if not row.is_unmatched or not (is_own_side or row.origin is Origin.VENUE):
         return False
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.ANSWER_TO_DOUBT)
     require_able_to_trade(books, block, identifier, row)
     key = subject_of(books, identifier, row)
     if key is None or not key.bit_of(books, operation.account):

@@ -18,6 +18,7 @@ from p2pledger.market.features.settlement.fails.settings import fail_rules_of, f
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.rule import BlockContext
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin, Settle
@@ -46,7 +47,7 @@ def note_agreement(books: Books, block: BlockContext, identifier: bytes, row: In
         return
     if _is_imported_history(books, identifier, row):
         return
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.LATE_MATCH)
     if not is_netted(books, row.calendar):
         enqueue(books, block, identifier, row)
     rules = fail_rules_row(books, row.calendar)

@@ -27,6 +27,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, MAX_EFFORT, SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
@@ -58,7 +59,7 @@ def list_from_former_keys(books: Books, block: BlockContext, key: TradeKey) -> N
     registered = [_newly_registered(books, firm) for firm in firms]
     if not any(registered):
         return
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.REGISTRATION)
     steps = count()
 
     def take_step() -> None:

@@ -35,6 +35,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
@@ -67,7 +68,7 @@ def attach_to_trade(
         candidates = listed(books, key, bit, BOTH_FIRMS)
     conflict, has_retired = b"", False
     for candidate, listing in candidates:
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.LISTED_TRADE)
         if (trade := books.row(InstructionRow, candidate)) is None or trade.trade_day != key.trade_day:
             has_retired = True
         elif is_live(books, candidate, trade):

@@ -41,6 +41,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
@@ -80,7 +81,7 @@ def _take_counterpart(
         try:
             require_able_to_trade(books, block, other, other_row)
         except Refused:
-            block.effort.is_unusual = True
+            block.effort.note(SlowPath.COUNTERPART_SKIPPED)
             reject(books, block, other, other_row, b"")
         else:
             return other

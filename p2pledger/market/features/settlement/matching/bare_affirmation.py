@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.parties import Rekeying, holder_of
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import (
     carry,
     is_live,
@@ -41,6 +41,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     require_participant,
 )
+from p2pledger.market.features.settlement.unusual import note_bare_affirmation
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Origin
@@ -89,7 +90,7 @@ def _require_affirmable(
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
     if block.has(Gate.PLACE_OF_TRADE):
-        block.effort.is_unusual |= row.is_side and (bool(row.rule) or any(books.rows(Rekeying)))
+        note_bare_affirmation(books, block, row)
         require_no_doubt(books, block, record_of(books, identifier, row))
     key = key_of(books, identifier, row) if row.is_side and not is_separate else None
     if key is None:

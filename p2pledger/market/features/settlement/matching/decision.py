@@ -51,6 +51,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
 from p2pledger.market.features.settlement.record import TradeId, TradeRecord, firm_of, load_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
 from p2pledger.market.rule import BlockContext
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Origin
@@ -103,7 +104,7 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
         return TradeId(b"")
     terms = terms_key(books, key, side.row, side.legs)
     for identifier, _ in with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS):
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.LISTED_TRADE)
         if not side.row.otc or ((trade := books.row(InstructionRow, identifier)) and not trade.place_of_trade):
             return TradeId(identifier)
     return TradeId(b"")
@@ -116,7 +117,7 @@ def _compare_with_trades(
     equal: list[tuple[tuple[bool, int], Decision]] = []
     conflict = repeat = None
     for identifier, listing in candidates:
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.LISTED_TRADE)
         trade = load_trade(books, identifier)
         if trade is None or trade.row.trade_day != key.trade_day:
             repeat = repeat or Decision(Answer.REPEAT, TradeId(identifier))
@@ -178,7 +179,8 @@ def decide_report(
             conflict = conflict or trade.id
         elif trade.row.matched is Matched.UNMATCHED:
             waiting_firms |= key.bit_of(books, trade.sender)
-    block.effort.is_unusual |= bool(equal)
+    if equal:
+        block.effort.note(SlowPath.LISTED_TRADE)
     if not conflict and waiting_firms != BOTH_FIRMS:
         free = (each for each in equal if not any(held.has_same_figures for held in held_reports(books, each)))
         conflict = _held_back_by(books, report) or TradeId(next(free, b""))

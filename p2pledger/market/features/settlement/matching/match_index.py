@@ -36,9 +36,11 @@ from p2pledger.market.features.settlement.matching.terms import (
     Statement,
 )
 from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.unusual import note_comparison, note_search
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, WorkMeter
-from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
+from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.work import FREE_SEARCH_STEPS, LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -48,13 +50,6 @@ MARKER: Final = b"\xff" * 4
 """The key prefix that sorts the index after the rows which earlier rules versions wrote under whole digests."""
 MAX_SIMILAR: Final = 8
 """The limit on rows with one reference, or equal terms, that are compared to name a mismatch."""
-FREE_SEARCH_STEPS: Final = 64
-"""The number of search steps that bear no surcharge.
-
-A step enters a tolerance class, compares a row, or halves a range of cash amounts.
-"""
-USUAL_TOLERANCE_BITS: Final = 59
-"""The largest tolerance for the core, in bits. Above it, the differences of 16 legs may exceed 64 bits."""
 _PAGE_INTERVAL_MS: Final = 1_000
 _NO_REFERENCE: Final = bytes(4)
 _ANY_REFERENCE: Final = b"\xff" * 4
@@ -91,7 +86,7 @@ class _Steps:
     def take(self) -> None:
         self.count += 1
         if self.count > FREE_SEARCH_STEPS:
-            self.effort.is_unusual = True
+            self.effort.note(SlowPath.LONG_SEARCH)
             if not self.effort.has_room(SEARCH_STEP_WORK):
                 raise _TooCostlyError
             self.effort.add(SEARCH_STEP_WORK)
@@ -160,7 +155,7 @@ def take_counterpart(
     with ``prefers_clients`` the one that states most accounts.
     """
     best, is_unfinished, steps = None, False, _Steps(block.effort)
-    block.effort.is_unusual |= mine.tolerance.bit_length() > USUAL_TOLERANCE_BITS
+    note_search(block, mine.tolerance)
     try:
         for group in _groups(mine):
             if best is None or not mine.reference:
@@ -253,7 +248,7 @@ def _search(
                     break
                 steps.take()
                 # Digests of terms can be made to collide.
-                steps.effort.is_unusual |= _leg_count(other) > LEGS_IN_BASE_COST
+                note_comparison(steps.effort, _leg_count(other))
                 if mine.matches(other):
                     apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
                     if best is None or apart < best[0]:

@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS,
 from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
@@ -126,7 +127,8 @@ def find_own_side(
     else:
         sides = dict(match_index.similar_counterparts(books, statement))
     record = books.row(AffirmedSides, AffirmedSides.key(rival_group(statement, reverse=True)))
-    block.effort.is_unusual |= bool(sides or record)
+    if sides or record:
+        block.effort.note(SlowPath.OWN_SIDE_CANDIDATE)
     near = [side for side in sides.items() if distance(statement, side[1]) is not None]
     equal = [side for side in near if set(differing_fields(statement, side[1])) <= {"reference"}]
     same = [side for side in near if statement.reference and side[1].reference == statement.reference]
@@ -141,7 +143,8 @@ def find_own_side(
     rivals, affirmed = [side[0] for side in near], affirmed_rivals(books, statement)
     if row.firms:  # Before rules version 8, affirmations were recorded by account.
         earlier = affirmed_rivals(books, statement_of(books, identifier, replace(row, firms=b"")))
-        block.effort.is_unusual |= bool(earlier)
+        if earlier:
+            block.effort.note(SlowPath.OWN_SIDE_CANDIDATE)
         affirmed |= earlier
     legs = legs_of(books, identifier) if affirmed else []
     for key, other in affirmed.items():

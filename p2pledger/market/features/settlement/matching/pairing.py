@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.matching.terms import corresponding_le
 from p2pledger.market.features.settlement.record import TradeRecord
 from p2pledger.market.features.settlement.rows import InstructionRow, require_participant
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
@@ -50,7 +51,7 @@ def _reconcile(
     for record, row in ((head, head_row), (tail, tail_row)):
         require_able_to_trade(books, block, record.id, row)
     if added := tuple(leg for at, leg in enumerate(tail.legs) if at not in numbers.values()):
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.ADDED_CHARGES)
         if not all(require_participant(books, tail.id, each.giver).affirmed for each in added):
             raise Refused(Reason.NOT_MATCHED, "a charge's payer has not affirmed")
         head_row = replace(head_row, added_charges=added)

@@ -52,9 +52,10 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     require_instruction,
 )
-from p2pledger.market.features.settlement.unusual import has_unusual_rows
+from p2pledger.market.features.settlement.unusual import note_side
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, truncate_rule_name
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import IN_DOUBT
@@ -80,7 +81,7 @@ def place_instruction(
     side = record_of(books, identifier, with_clients(books, identifier, row))
     if is_new and (charges := side.charges):
         require_permitted_charges(books, block, row.by, side.legs, charges)
-    block.effort.is_unusual |= has_unusual_rows(books, side.row)
+    note_side(books, block, side.row)
     key = subject_of(books, identifier, row) if row.is_side else None
     if key and waits_for_registration(books, block, side, key):
         return
@@ -123,7 +124,7 @@ def waits_for_registration(books: Books, block: BlockContext, record: TradeRecor
     """Let an instruction wait while its firms' trades get new keys (``rekeying.py``). Return whether it does."""
     if not is_being_rekeyed(books, key):
         return False
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.REGISTRATION)
     put_instruction(books, record.id, replace(record.row, reason=IsoReason.NARR, rule=BEING_REGISTERED))
     schedule(books, block.time_ms + 1, DueKind.PLACE_AGAIN, record.id)
     return True
@@ -182,7 +183,7 @@ def _match_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: b
     """Match an instruction and return its counterpart, or let it wait for one."""
     statement, row = statement_of(books, side.id, side.row, with_accounts=True), side.row
     if other := _take_counterpart(books, block, side, statement):
-        block.effort.is_unusual |= has_unusual_rows(books, other.row)
+        note_side(books, block, other.row)
         mark = books.savepoint()
         try:
             pair(books, block, side, other, last)
@@ -190,7 +191,7 @@ def _match_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: b
             if not row.is_side or refusal.reason not in _OBSTACLES:
                 raise
             books.roll_back_to(mark)
-            block.effort.is_unusual = True
+            block.effort.note(SlowPath.PAIRING_REFUSED)
             match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
             row = replace(row, rule=truncate_rule_name(MATCH_REFUSED + refusal.rule))
             put_instruction(books, other.id, replace(other.row, rule=row.rule))
@@ -219,7 +220,7 @@ def _take_counterpart(books: Books, block: BlockContext, side: TradeRecord, stat
             if key is None or not (trade := doubted_trade(books, block, other, key)):
                 return other
             _put_in_doubt(books, key, other, trade)
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.COUNTERPART_SKIPPED)
     match_index.continue_search(books, block, side.id, statement)
     return None
 

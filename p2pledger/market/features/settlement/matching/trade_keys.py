@@ -29,6 +29,7 @@ from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
 from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -233,7 +234,7 @@ def _put_listing(books: Books, key: TradeKey, row_key: bytes, legs: Sequence[Leg
 
 def charge(block: BlockContext, work: int) -> None:
     """Charge for reading listed instructions, which the core leaves to Python."""
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.LISTED_TRADE)
     if not block.effort.has_room(work):
         raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
     block.effort.add(work)

@@ -77,6 +77,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
@@ -190,12 +191,13 @@ def accept_report(books: Books, block: BlockContext, identifier: bytes, row: Ins
     securities, so a venue that was disabled for every security could otherwise still take all of an account's money.
     """
     if all(require_asset(books, leg.asset).kind is AssetKind.MONEY for leg in legs_of(books, identifier)):
-        block.effort.is_unusual = True
+        block.effort.note(SlowPath.REPORT_OF_MONEY)
         row = without_authority(books, identifier, row)
     else:
         row = use_commitments(books, block, identifier, row)
     if row.affirmed < row.participants and row.due_kind == DueKind.UNMATCHED_TIMEOUT:
-        block.effort.is_unusual = True  # Matching replaces its task, so the timeout needs a second one.
+        block.effort.note(SlowPath.UNAFFIRMED_REPORT)
+        # Matching replaces its task, so the timeout needs a second one.
         schedule(books, block.time_ms + MAX_UNMATCHED_DAYS * DAY_MS, DueKind.UNAFFIRMED_TIMEOUT, identifier)
     match_instruction(books, block, identifier, row)
 
@@ -220,7 +222,7 @@ def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRe
 
     That trade does not retire meanwhile. It holds back only this report, so a second equal report is a new trade.
     """
-    block.effort.is_unusual = True
+    block.effort.note(SlowPath.REPORT_IN_DOUBT)
     if books.row(InstructionRow, trade):
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
         books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
