@@ -27,12 +27,11 @@ from p2pledger.primitives.schema.fields import AssetName, Field
 from p2pledger.primitives.schema.schemas import ListOf, Operation, Record, Row
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.client import Client
     from p2pledger.client.api.reading.shared_reads import SharedReads
     from p2pledger.primitives.chain.transactions import Transaction
 
 
-async def require_present_units(client: Client, operations: Sequence[Operation]) -> None:
+async def require_present_units(client: SharedReads, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``draft_ended`` if a stamped draft predates a mandatory reorganisation of an asset in it."""
     *others, stamp = operations
     if isinstance(stamp, StampDraft):
@@ -42,7 +41,7 @@ async def require_present_units(client: Client, operations: Sequence[Operation])
             raise InvalidInput(what, why="it counts the former units", hint="Make a new draft", code="draft_ended")
 
 
-async def confirm_unstamped_units(client: Client, body: Transaction) -> None:
+async def confirm_unstamped_units(client: SharedReads, body: Transaction) -> None:
     """Raise InvalidInput ``risk_not_accepted`` if a draft without a stamp may predate such a reorganisation."""
     if event := await find_later_reorganisation(client, body):
         [receipt] = (await client.lookup([(body.valid_until, body.id)])).lines

@@ -1,35 +1,18 @@
 """A regulatory order lasts a day, and still never counts the units of a later split."""
 
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
 
 import pytest
 import trio
 
-from p2pledger import Cluster
 from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
-from tests.services.web.market import MEMBERS
+from tests.client.api.sending.split_market import SHARE
+from tests.client.api.sending.split_market import cluster as cluster
 
-SHARE = "DE0007164600@CSDC"
 ORDER = {"authority": "CSRC", "approver": "CBIRC", "party": "broker-1", "asset": SHARE}
 SEIZURE = ORDER | {"power": "forced_transfer", "quantity": 40, "target": "broker-2"}
-
-
-@pytest.fixture
-async def cluster():
-    """At noon on the record date of a reverse split, which turns broker-1's 1,000 shares into 100."""
-    async with Cluster(["VENUE-A"], seed=7, processes=False, index=False, members=MEMBERS) as running:
-        market = (await running.ledger()).market
-        (await market.define(asset=SHARE, kind="security", decimals=0, issuer="broker-2", name="Share")).check()
-        (await market.issue(asset=SHARE, target="broker-1", amount=1_000)).check()
-        now = datetime.now(UTC)
-        noon = now.replace(hour=12) + timedelta(days=2)
-        split = {"kind": "split", "outturns": f"{SHARE},1,10,0", "record_day": str(noon.date())}
-        (await market.announce_reorganisation(by="broker-2", asset=SHARE, **split)).check()
-        await running.fast_forward(noon - now)
-        yield running
 
 
 async def signed_as_draft(ledger, operations, monkeypatch):

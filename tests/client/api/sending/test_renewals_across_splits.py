@@ -4,8 +4,8 @@ import pytest
 
 from p2pledger import Refused
 from tests.client.api.market_calls import BOND, CASH
-from tests.client.api.sending.test_orders_across_splits import SHARE
-from tests.client.api.sending.test_orders_across_splits import cluster as cluster
+from tests.client.api.sending.split_market import SHARE
+from tests.client.api.sending.split_market import cluster as cluster
 
 
 def halt_before_sending(cluster, client, monkeypatch, duration):
