@@ -18,7 +18,7 @@ from typing import Final
 from p2pledger.primitives.applications.interface import MAX_NAME_BYTES, Application, Method, methods_of
 from p2pledger.primitives.applications.metering.meter import LOADING, Sealed
 from p2pledger.primitives.applications.metering.models import find_model_fault
-from p2pledger.primitives.applications.metering.sealing import seal
+from p2pledger.primitives.applications.metering.sealing import find_sealing_fault, seal
 from p2pledger.primitives.applications.modules import Modules
 from p2pledger.primitives.applications.packages import digest_of_source, executed_nodes, files_of, outside_imports
 from p2pledger.primitives.applications.warning_filter import ignore_warnings
@@ -112,7 +112,7 @@ def _read_class(source: bytes, name: str, path: str, *, is_metered: bool) -> App
     instance, requirements = kind(), _requirements(modules, path)
     sealed = seal(modules, instance) if is_metered else None
     for variable, value in (sealed or {}).values():
-        if fault := find_model_fault(value):
+        if fault := find_model_fault(value) or find_sealing_fault(value):
             raise InvalidInput(f"{variable} {fault}", where=path, code="bad_application")
     counts_all_work = is_metered and _steps_limit_time(source)
     return ApplicationCode(

@@ -16,6 +16,7 @@ from types import ModuleType
 from typing import Any, Final
 
 from p2pledger.primitives.applications.isolation import execute_file
+from p2pledger.primitives.applications.metering.precision import require_precision
 from p2pledger.primitives.applications.packages import Package, is_package, module_name_of, resolve_import
 
 MODULE_PREFIX: Final = "p2pledger_application_"
@@ -51,6 +52,8 @@ class Modules:
             for name in sorted(self._names):
                 self._load(name)
             self.arithmetic = decimal.getcontext().copy()
+        if self._is_metered:
+            require_precision(self.arithmetic.prec)  # A library may have set it.
 
     def place_of(self, error: BaseException) -> str:
         """Return the file and the line of these modules in which an error arose, or an empty text."""

@@ -1,12 +1,19 @@
-"""The dicts and lists that the store returns. An edit in place would be lost, so it raises TypeError."""
+"""The dicts and lists that the store returns. An edit in place would be lost, so it raises TypeError.
+
+``heapq`` and calls such as ``list.append(row, 1)`` bypass these methods. In metered code the guards refuse them.
+"""
 
 from __future__ import annotations
 
 from typing import Any, NoReturn
 
 
+def read_only_error() -> TypeError:
+    return TypeError("a stored value is read-only: assign a new one, such as ctx.store[key] = row | {'name': value}")
+
+
 def _refuse(*_: object, **__: object) -> NoReturn:
-    raise TypeError("a stored value is read-only: assign a new one, such as ctx.store[key] = row | {'name': value}")
+    raise read_only_error()
 
 
 class ReadOnlyDict(dict[str, Any]):

@@ -8,6 +8,8 @@
     sizes.py        the steps for reading or copying a value
     sets.py         sets that have one order in every process
     addresses.py    refuses a text that shows an address in memory
+    precision.py    limits the precision of decimal contexts
+    time_formats.py refuses the directives of ``strftime`` that depend on the machine
     models.py       finds the pydantic models that have a set, or a pattern of unlimited time
     sealing.py      finds the objects that outlive a call, which no call may change
 

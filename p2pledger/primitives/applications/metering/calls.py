@@ -9,12 +9,13 @@ does not matter whether a version of Python has written a function in C.
 
 from __future__ import annotations
 
+import decimal
 import functools
 import operator
 import re
 import string
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections import ChainMap, deque
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from random import Random, SystemRandom, random
 from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, WrapperDescriptorType
@@ -23,6 +24,7 @@ from typing import Any, Final, SupportsAbs
 from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.meter import LOADING, LimitExceeded, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
+from p2pledger.primitives.applications.metering.precision import require_precision_of_call
 from p2pledger.primitives.applications.metering.prices import FUNCTION_PRICES, METHOD_PRICES, price_format
 from p2pledger.primitives.applications.metering.sets import SortedFrozenSet, SortedSet, with_order
 from p2pledger.primitives.applications.metering.sizes import (
@@ -34,6 +36,8 @@ from p2pledger.primitives.applications.metering.sizes import (
     operand_steps,
     reading_steps,
 )
+from p2pledger.primitives.applications.metering.time_formats import require_portable_call, require_portable_format
+from p2pledger.primitives.applications.read_only import ReadOnlyDict, ReadOnlyList, read_only_error
 from p2pledger.primitives.applications.workers import WORKERS
 
 
@@ -73,6 +77,25 @@ _CHANGING: Final = _names(
     operator="delitem iadd iconcat ior setitem",
 )
 """These change their first argument, and read little of it."""
+_CHANGED_POSITIONS: Final = {
+    **dict.fromkeys(_CHANGING | _names(operator="iand imul isub ixor"), 0),
+    **dict.fromkeys(("pack_into", "readinto", "readinto1", "shuffle"), 0),
+    "struct.pack_into": 1,
+}
+"""The position of the argument that a function changes."""
+_LEADING_PARAMETERS: Final[dict[str, tuple[str, ...]]] = {
+    **dict.fromkeys(_names(bisect="insort_left insort_right"), ("a", "x")),
+    **dict.fromkeys(_names(builtins="enumerate", collections="deque"), ("iterable",)),
+    **dict.fromkeys(_names(heapq="nlargest nsmallest"), ("n", "iterable")),
+    **dict.fromkeys(_names(itertools="accumulate batched groupby"), ("iterable",)),
+    **dict.fromkeys(_names(itertools="combinations combinations_with_replacement permutations"), ("iterable",)),
+    **dict.fromkeys(_names(re="sub subn"), ("pattern", "repl")),
+    "copy.copy": ("x",),
+    "functools.cmp_to_key": ("mycmp",),
+    "shuffle": ("x",),
+    "strftime": ("format",),
+}
+"""The guards find these arguments by position, and a caller may give them by keyword."""
 _SELECTING: Final = _names(
     builtins="max min next",
     heapq="heappop heappushpop heapreplace heappop_max heappushpop_max heapreplace_max",
@@ -91,6 +114,7 @@ _CALLBACK_POSITIONS: Final = {
     **dict.fromkeys(_names(builtins="filter map", functools="reduce", operator="call"), 0),
     **dict.fromkeys(_names(itertools="dropwhile filterfalse starmap takewhile"), 0),
     **dict.fromkeys(_names(itertools="accumulate groupby"), 1),
+    **dict.fromkeys(_names(heapq="nlargest nsmallest"), 2),
 }
 _TAKING_KEYS: Final = _names(
     builtins="max min sorted",
@@ -101,13 +125,13 @@ _TAKING_KEYS: Final = _names(
 _CALLBACK_KEYWORDS: Final = {
     **dict.fromkeys(_TAKING_KEYS, ("key",)),
     "itertools.accumulate": ("func",),
-    "json.dumps": ("default",),
-    "json.loads": ("array_hook", "object_hook", "object_pairs_hook"),
+    **dict.fromkeys(_names(json="dump dumps"), ("default",)),
+    **dict.fromkeys(_names(json="load loads"), ("array_hook", "object_hook", "object_pairs_hook")),
 }
 """Any other function may keep such an argument as a value, as ``dict`` does."""
 _TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
 _NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES} | _names(
-    builtins="frozenset set", functools="cmp_to_key partial"
+    builtins="frozenset set", functools="cmp_to_key partial", operator="methodcaller"
 )
 _READS_CLOCK: Final = "differs between validators: use ctx.time_ms"
 _READS_ZONE: Final = "uses the validator's own time zone: use a datetime with a zone, such as UTC"
@@ -138,8 +162,9 @@ _CHECKED_WHILE_LOADING: Final = {
     *_ZONE_POSITIONS,
     *_ONLY_FOR_COMPARING,
     *_FORMATTING,
+    *_names(builtins="setattr", decimal="Context localcontext setcontext", time="strptime"),
+    *("__init__", "__setattr__", "format_field", "strftime", "strptime", "timestamp", "vformat"),
     "random.Random",
-    "timestamp",
     "uuid.uuid8",
 }
 _REFUSALS: Final = {
@@ -155,10 +180,12 @@ _PARTIAL_METHODS: Final = frozenset("choice endswith extend extendleft insert st
 _CHANGING_METHODS: Final = frozenset(
     "__delattr__ __delitem__ __setattr__ __setitem__ add append appendleft clear difference_update discard extend "  # noqa: SIM905
     "extendleft insert intersection_update move_to_end pop popitem popleft put remove resize reverse rotate setdefault "
-    "sort subtract symmetric_difference_update take_bytes update".split()
+    "sort subtract symmetric_difference_update take_bytes update "
+    "__iadd__ __iand__ __imul__ __ior__ __isub__ __ixor__ byteswap frombytes fromlist fromunicode".split()
 )
 _LASTING: Final = (type, ModuleType, type(SupportsAbs[int]))
 """Classes, modules, and an alias such as ``Box[int]``, which passes each assignment on to its class."""
+_SHARED_CONTEXTS: Final = (decimal.BasicContext, decimal.ExtendedContext)
 _CONTAINERS: Final = (dict, frozendict, list, set, deque)
 _BUILT_FROM_ITEMS: Final = (*_CONTAINERS, tuple, frozenset, *TEXTS)
 _PATTERN_FUNCTIONS: Final = {
@@ -166,8 +193,8 @@ _PATTERN_FUNCTIONS: Final = {
     **dict.fromkeys(("sub", "subn"), 2),
 }
 """The position of the text among the arguments of each function of ``re``. ``re.match`` is named ``prefixmatch``."""
-_WIDE_SPEC: Final = re.compile(r"\{|\d{3}")
-"""A format specification with a nested field, or with a long number."""
+_GUARDED_SPEC: Final = re.compile(r"[{%]|\d{3}")
+"""A format specification with a nested field, a directive for a time, or a long number."""
 _COMPARING: Final = _names(builtins="max min sorted", operator="contains eq ge gt le lt ne") | frozenset(
     ("count", "index", "remove", "sort")
 )
@@ -183,6 +210,8 @@ def guard_call(function: Any) -> Any:
         return functools.partial(_construct, function) if is_model(function) else function  # Most dataclasses.
     if isinstance(function, type) and function.__init__ is Random.__init__:  # type: ignore[misc]
         receiver, name = None, "random.Random"
+    elif isinstance(function, type) and function.__init__ is decimal.Context.__init__:  # type: ignore[misc]
+        receiver, name = None, "decimal.Context"
     elif _counts_itself(function):
         is_charged = isinstance(function, type) and (issubclass(function, _BUILT_FROM_ITEMS) or is_model(function))
         return functools.partial(_construct, function) if is_charged else function
@@ -197,7 +226,7 @@ def guard_call(function: Any) -> Any:
         return function
     if name in _CONSTANT_METHODS and isinstance(receiver, _CONTAINERS) and not isinstance(receiver, SETS):
         if meter and name in _CHANGING_METHODS:
-            meter.require_unsealed(receiver)
+            _require_changeable(meter, receiver)
         return function
     return functools.partial(_call, function, receiver, name)
 
@@ -213,7 +242,8 @@ def _count_length(value: Any, /) -> int:
 
 
 def _needs_guard_outside_run(receiver: Any, name: str) -> bool:
-    if LOADING.get() and (name in _CHECKED_WHILE_LOADING or isinstance(receiver, Random)):
+    is_checked = name.removeprefix(".") in _CHECKED_WHILE_LOADING  # The dot is that of an unbound method.
+    if LOADING.get() and (is_checked or isinstance(receiver, Random)):
         return True
     return name in _NEEDED_WHILE_LOADING or isinstance(receiver, SETS)
 
@@ -251,10 +281,19 @@ def _call_guarded(function: Any, /, *arguments: Any, **options: Any) -> Any:
     return guard_call(function)(*arguments, **options)
 
 
+def _call_method(name: str, arguments: tuple[Any, ...], options: dict[str, Any], receiver: object, /) -> Any:
+    """Stand in for the result of ``operator.methodcaller``."""
+    return guard_call(getattr(receiver, name))(*arguments, **options)
+
+
 def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: Any) -> Any:
     if isinstance(function, MethodDescriptorType | WrapperDescriptorType) and given and given[0] is not None:
         return guard_call(function.__get__(given[0]))(*given[1:], **options)  # Such as str.ljust(text, 9).
     arguments = list(given)
+    for parameter in _LEADING_PARAMETERS.get(name, ())[len(arguments) :] if options else ():
+        if parameter not in options:
+            break
+        arguments.append(options.pop(parameter))
     if not _takes_single_items(name, arguments):
         arguments = list(map(with_order, arguments))
     if name == "pop" and isinstance(receiver, set):
@@ -262,19 +301,23 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     _guard_callbacks(name, arguments, options)
     if (meter := active_meter()) or LOADING.get():
         _require_repeatable(receiver, name, arguments, options)
+        require_portable_call(receiver, name, arguments)
+        require_precision_of_call(receiver, name, arguments, options)
         if name in _ONLY_FOR_COMPARING and not (meter and meter.is_comparing):
             raise RuntimeError(_ONLY_FOR_COMPARING[name])
     if meter:
-        _require_allowed(meter, receiver, name, arguments)
+        _require_allowed(meter, receiver, name, arguments, options)
         if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
             arguments[0] = list(arguments[0])
         _charge(meter, receiver, name, arguments, options)
-        if name in ("format", "format_map") and isinstance(receiver, str) and _may_be_wide(receiver):
-            values = (arguments, options) if name == "format" else ((), *arguments)
-            function, arguments, options = _ChargedFormatter().vformat, [receiver, *values], {}
+    if name in ("format", "format_map") and isinstance(receiver, str) and _has_guarded_spec(receiver):
+        values = (arguments, options) if name == "format" else ((), *arguments)
+        function, arguments, options = _ChargedFormatter().vformat, [receiver, *values], {}
     if function is functools.partial:
         return _GuardedPartial(*arguments, **options)
     result = function(*arguments, **options)
+    if function is operator.methodcaller:  # In a class, a bare partial would get ``self``.
+        return staticmethod(functools.partial(_call_method, arguments[0], tuple(arguments[1:]), options))
     if name in _FORMATTING:
         require_no_address(result, receiver, arguments, options)
     if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):
@@ -291,6 +334,7 @@ def _construct(kind: Any, /, *arguments: Any, **options: Any) -> Any:
     """Create an application's own model, or kind of list, tuple or text. Its constructor goes through the arguments."""
     if meter := active_meter():
         meter.spend(CALL_STEPS)
+        _require_unsealed_iterators(meter, arguments, options)
         for each in (*arguments, *options.values()):
             meter.spend(reading_steps(each, meter.left) if is_model(kind) else _iterating_steps(each))
         if issubclass(kind, bytes | bytearray):
@@ -342,15 +386,20 @@ def _uses_local_zone(receiver: Any, name: str, arguments: list[Any], options: di
     return name in _ZONE_POSITIONS and (arguments[_ZONE_POSITIONS[name] :] or [options.get("tz")])[0] is None
 
 
-def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any]) -> None:
+def _require_allowed(meter: Meter, receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> None:
     """Raise for a call that a method may not make, or that would change a sealed object."""
     if why := _REFUSALS.get(name):
         raise RuntimeError(f"{name.partition('.')[2]}() {why}")
-    if name in _CHANGING_METHODS or (id(receiver) in meter.sealed and isinstance(receiver, Iterator | Random)):
-        meter.require_unsealed(receiver)
-    if arguments and (name in _CHANGING or name == "shuffle"):
-        require_writable(arguments[0])
-    for each in arguments:
+    changes_receiver = name in _CHANGING_METHODS or (name == "__init__" and isinstance(receiver, _CONTAINERS))
+    if changes_receiver or (id(receiver) in meter.sealed and isinstance(receiver, Iterator | Random)):
+        _require_changeable(meter, receiver)
+    if (position := _CHANGED_POSITIONS.get(name, len(arguments))) < len(arguments):
+        require_writable(arguments[position])
+    _require_unsealed_iterators(meter, arguments, options)
+
+
+def _require_unsealed_iterators(meter: Meter, arguments: Sequence[Any], options: dict[str, Any]) -> None:
+    for each in (*arguments, *options.values()):
         if id(each) in meter.sealed and isinstance(each, Iterator):
             meter.require_unsealed(each)
 
@@ -360,8 +409,24 @@ def require_writable(target: Any) -> Any:
     if meter := active_meter():
         if isinstance(target, _LASTING):
             raise state_error(target.__name__)
-        meter.require_unsealed(target)
+        _require_changeable(meter, target)
     return target
+
+
+def _require_changeable(meter: Meter, target: object) -> None:
+    """Raise TypeError if the object is sealed or stored, or if it passes each change on to such an object."""
+    meter.require_unsealed(target)
+    if (kind := type(target)) is dict or kind is list:
+        return  # The most frequent case.
+    if kind is ReadOnlyDict or kind is ReadOnlyList:
+        raise read_only_error()
+    if isinstance(target, memoryview):
+        _require_changeable(meter, target.obj)
+    elif isinstance(target, decimal.Context) and target in _SHARED_CONTEXTS:
+        raise state_error("a context of the module decimal")
+    elif ChainMap in kind.__mro__:  # ``isinstance`` is slow for a class with an abstract base.
+        for first in vars(target).get("maps", ())[:1]:
+            _require_changeable(meter, first)
 
 
 def _charge(meter: Meter, receiver: Any, name: str, arguments: list[Any], options: dict[str, Any]) -> None:
@@ -424,16 +489,17 @@ def _charge_regular_expression(
     charge_pattern(meter, pattern, text, range(first, (first if name.endswith("match") else len(text)) + 1))
 
 
-def _may_be_wide(template: str) -> bool:
-    return any(_WIDE_SPEC.search(spec or "") for _, _, spec, _ in _ChargedFormatter().parse(template))
+def _has_guarded_spec(template: str) -> bool:
+    return any(_GUARDED_SPEC.search(spec or "") for _, _, spec, _ in _ChargedFormatter().parse(template))
 
 
 class _ChargedFormatter(string.Formatter):
-    """Formats like ``str.format``, and charges for each field's width and precision."""
+    """Formats like ``str.format``, charges for each field's width and precision, and checks its directives."""
 
     def format_field(self, value: Any, format_spec: str) -> Any:
         if meter := active_meter():
             meter.spend(CALL_STEPS + price_format(value, format_spec))
+        require_portable_format(value, format_spec)
         return format(value, format_spec)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import operator
 from collections.abc import Callable, Iterator, Mapping
+from decimal import Context
 from fractions import Fraction
 from typing import Any, Final
 
@@ -12,8 +13,10 @@ from p2pledger.primitives.applications.metering import prices
 from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.calls import guard_call, require_writable, uncounted
 from p2pledger.primitives.applications.metering.meter import active_meter, state_error
+from p2pledger.primitives.applications.metering.precision import LimitedPrecision
 from p2pledger.primitives.applications.metering.sets import public_type, with_order
 from p2pledger.primitives.applications.metering.sizes import KEY_VIEWS, MAPPINGS, SETS, copying_steps, reading_steps
+from p2pledger.primitives.applications.metering.time_formats import require_portable_format
 
 _SMALL: Final = 2**255
 """Integers below this take no steps to read."""
@@ -50,6 +53,8 @@ def _format(value: Any, conversion: int, spec: str = "") -> str:
         meter.spend(reading_steps(value, meter.left))
         if spec and type(value) is Fraction:
             meter.spend(prices.price_format(value, spec))
+    if "%" in spec and conversion <= 0:
+        require_portable_format(value, spec)
     text = f"{_CONVERSIONS[conversion](with_order(value)) if conversion > 0 else with_order(value):{spec}}"
     if type(value) is not str and type(value) is not int:
         require_no_address(text, value)
@@ -94,6 +99,12 @@ def _assign_global(name: str) -> None:
 def _assign_nonlocal(reader: Any) -> None:
     """Guard an assignment to the variable that a lambda reads."""
     require_writable(reader.__closure__[0])
+
+
+def _limit_precision(target: Any) -> Any:
+    """Guard the object whose attribute ``prec`` is about to change."""
+    require_writable(target)
+    return LimitedPrecision(target) if isinstance(target, Context) else target
 
 
 def _close_with_run(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -158,6 +169,7 @@ _GUARDS: Final[Mapping[str, Callable[..., Any]]] = {
     "format_spec": _format_spec,
     "global": _assign_global,
     "iterate": _iterate,
+    "limit_precision": _limit_precision,
     "nonlocal": _assign_nonlocal,
     "order": with_order,
     "public_type": public_type,

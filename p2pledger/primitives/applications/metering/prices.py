@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Mapping
-from decimal import Decimal
+from decimal import Context, Decimal, getcontext
 from fractions import Fraction
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from p2pledger.primitives.applications.metering.sizes import (
     TEXTS,
     comparing_steps,
     copying_steps,
+    length_of_decimal,
     reading_steps,
     steps_of_bits,
     steps_of_digits,
@@ -26,6 +27,8 @@ from p2pledger.primitives.applications.metering.sizes import (
 
 _SEQUENCES: Final = (*TEXTS, list, tuple, deque)
 _DECIMAL_FUNCTION_STEPS: Final = 500
+_DECIMAL_FUNCTION_DIGITS: Final = 100
+"""The time of a logarithm or a fractional power grows with the cube of its digits, in units of this many."""
 _HASH_ROUND_STEPS: Final = 5
 _MAX_COUNTED: Final = 2**31
 """It is above every limit."""
@@ -49,13 +52,34 @@ def price_product(left: Any, right: Any) -> int:
 
 def price_power(base: Any, exp: Any, mod: Any = None) -> int:
     if isinstance(base, Decimal) or isinstance(exp, Decimal):
-        return _DECIMAL_FUNCTION_STEPS
+        return _price_decimal_power(getcontext(), base, exp, mod)
     if not isinstance(base, int | Fraction) or not isinstance(exp, int | Fraction):
         return 0
     if isinstance(mod, int):
         return exp.numerator.bit_length() * (1 + steps_of_bits(2 * mod.bit_length()))
     bits = max(abs(base.numerator), base.denominator).bit_length()
     return exp.numerator.bit_length() + (steps_of_bits(bits * abs(int(exp))) if bits > 1 else 0)
+
+
+def _price_decimal_power(context: object, a: object, b: object, modulo: object = None) -> int:
+    """Price ``Context.power``. A small whole exponent takes a few products for each of its bits."""
+    is_whole = isinstance(b, int) or (isinstance(b, Decimal) and b.is_finite() and b == b.to_integral_value())
+    if is_whole and isinstance(b, int | Decimal) and -_MAX_COUNTED < b < _MAX_COUNTED:
+        return _DECIMAL_FUNCTION_STEPS + int(b).bit_length() * steps_of_digits(_working_digits(context, a, b, modulo))
+    return _price_decimal_function(context, a, b, modulo)
+
+
+def _price_decimal_function(*arguments: object, **options: object) -> int:
+    digits = _working_digits(*arguments, *options.values())
+    return _DECIMAL_FUNCTION_STEPS * (1 + (digits // _DECIMAL_FUNCTION_DIGITS) ** 3)
+
+
+def _working_digits(*operands: object) -> int:
+    """Return the precision of the context among these, or of the current one, or the length of a longer operand."""
+    context = next((each for each in operands if isinstance(each, Context)), getcontext())
+    decimals = [length_of_decimal(each) for each in operands if isinstance(each, Decimal)]
+    integers = [each.bit_length() // 3 for each in operands if isinstance(each, int)]
+    return max([context.prec, *decimals, *integers])
 
 
 def price_shift(left: Any, right: Any) -> int:
@@ -168,10 +192,12 @@ METHOD_PRICES: Final[Mapping[str, Callable[..., int]]] = {
     **dict.fromkeys(("center", "digest", "getrandbits", "hexdigest", "ljust", "randbytes", "rjust"), _price_length),
     **dict.fromkeys(("choices", "sample"), _price_count),
     **dict.fromkeys(("count", "index", "remove"), price_search),
-    **dict.fromkeys(("exp", "ln", "log10", "sqrt"), lambda *_, **__: _DECIMAL_FUNCTION_STEPS),
+    **dict.fromkeys(("exp", "ln", "log10", "sqrt"), _price_decimal_function),
+    "__pow__": price_power,
     "elements": lambda counter: _price_count(*counter.values()),
     "expandtabs": lambda text, tabsize=8: len(text) * _price_length(tabsize),
     "join": lambda separator, items: len(separator) * len(items) // CHARACTERS_PER_STEP,
+    "power": _price_decimal_power,
     "replace": _price_replacing,
     "resize": _price_length,
     "sort": _price_sorting,

@@ -10,6 +10,7 @@
     {a, b}                       order({a, b})
     type(a)                      public_type(type(a))
     a.x = b, a[i] = b            writable(a).x = b, writable(a)[i] = b
+    a.prec = b                   limit_precision(a).prec = b
 
 A long branch pays when it is taken. A short one is counted with the code around it, which saves a guard. Annotations
 and the patterns of ``match`` stay as they are. Only nodes that every version of Python parses alike are counted.
@@ -265,7 +266,8 @@ class _Rewriter(ast.NodeTransformer):
         if self._is_context_or_store(node.value):
             return node
         if not isinstance(node.ctx, ast.Load):
-            node.value = self._wrap("writable", node.value)
+            is_precision = isinstance(node, ast.Attribute) and node.attr == "prec"
+            node.value = self._wrap("limit_precision" if is_precision else "writable", node.value)
         elif isinstance(node, ast.Subscript):
             self._steps += 1
             return self._wrap("copy", node) if isinstance(node.slice, ast.Slice) else node

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 import gc
-import io
+import sys
 from collections import ChainMap, UserDict, UserList, defaultdict, deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -26,8 +26,19 @@ from typing import Any, Final, TypeAliasType, TypeVar
 
 from p2pledger.primitives.applications.metering.meter import Sealed, active_meter, state_error
 
-_UNSEALED: Final = (str, bytes, int, float, type(None), ModuleType, io.IOBase)
-"""Values that cannot change, modules, which the guards know by their type, and streams such as ``sys.stderr``."""
+_UNSEALED: Final = (str, bytes, int, float, type(None), ModuleType)
+"""Values that cannot change, and modules, which the guards know by their type."""
+_UNGUARDED: Final = frozenset(
+    {
+        *("_io._IOBase", "codecs.StreamReader", "codecs.StreamWriter", "mmap.mmap"),
+        *("codecs.IncrementalDecoder", "codecs.IncrementalEncoder"),
+        *("zlib.Compress", "zlib.Decompress", "_bz2.BZ2Compressor", "_bz2.BZ2Decompressor"),
+        *("_lzma.LZMACompressor", "_lzma.LZMADecompressor"),
+        *("compression.zstd.ZstdCompressor", "compression.zstd.ZstdDecompressor"),
+        *("contextlib.ExitStack", "difflib.SequenceMatcher", "graphlib.TopologicalSorter", "html.parser.HTMLParser"),
+    }
+)
+"""The classes whose objects change with almost every use, also by a library to which they are passed."""
 _HOLDERS: Final = (
     *(dict, frozendict, list, tuple, set, frozenset),
     *(deque, ChainMap, UserDict, UserList, MappingProxyType, SimpleNamespace),
@@ -44,10 +55,11 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
     waiting: deque[tuple[str, Any]] = deque([("self", vars(instance))])
     for namespace in namespaces.values():
         waiting += [(name, value) for name, value in namespace.items() if not name.startswith("__")]
+    standard_streams = {id(each) for each in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)}
     while waiting:
         name, value = waiting.popleft()
         is_own = type(value).__module__ in namespaces  # A member of a StrEnum is a str, but has attributes.
-        if (isinstance(value, _UNSEALED) and not is_own) or id(value) in sealed:
+        if (isinstance(value, _UNSEALED) and not is_own) or id(value) in sealed or id(value) in standard_streams:
             continue
         sealed[id(value)] = name, value
         if isinstance(value, type):
@@ -70,6 +82,13 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
                     value.default_factory = functools.partial(_create_default, name, factory)
             waiting += [(name, each) for each in (getattr(value, "__dict__", None), *gc.get_referents(value))]
     return sealed
+
+
+def find_sealing_fault(value: object) -> str:
+    """Return why an object must not outlive a call, or an empty text if the guards can protect it."""
+    if _UNGUARDED.isdisjoint(f"{base.__module__}.{base.__name__}" for base in type(value).__mro__):
+        return ""
+    return f"holds a {type(value).__name__}, which changes when it is used: create it inside the method"
 
 
 def _evaluate_deferred(value: object) -> list[object]:

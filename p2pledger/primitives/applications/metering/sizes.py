@@ -51,6 +51,11 @@ def steps_of_digits(digits: int) -> int:
     return (digits // _WORD_DIGITS) ** 2
 
 
+def length_of_decimal(value: Decimal) -> int:
+    """Return about the digits of a coefficient, which no context limits in a decimal that was made from a text."""
+    return len(Decimal.__str__(value))
+
+
 def copying_steps(value: Any) -> int:
     """Return the steps for copying a value, or going through it, without looking into its items."""
     if isinstance(value, TEXTS):
@@ -186,7 +191,7 @@ def _scalar_steps(value: object) -> int:
     if isinstance(value, int):
         return steps_of_bits(value.bit_length())
     if isinstance(value, Decimal):
-        return steps_of_digits(abs(value.adjusted()))
+        return steps_of_digits(max(abs(value.adjusted()), length_of_decimal(value)))
     if type(value) is memoryview:
         return value.nbytes // CHARACTERS_PER_STEP
     if type(value) is range:
