@@ -103,7 +103,7 @@ def test_a_node_cannot_hide_operations_by_a_status(cluster: sync.Cluster, monkey
 
 def test_key_holders_read_the_posted_draft_offline(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
     ledger, file, key = cluster.ledger(), tmp_path / "own.draft", cluster.directory / "keys" / "broker-2.json"
-    posted = ledger.post(ledger.draft("trade", **TRADE), by="broker-3", separate=True)
+    posted = ledger.post(ledger.draft("trade", **TRADE | {"quantity": "51"}), by="broker-3")
     p2pledger("draft", "sign", posted.id.hex(), "broker-2", "--draft", file, "-d", cluster.directory)
     assert BOND in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).data
     assert len(p2pledger("draft", "show", file, "-d", tmp_path, "--json").values["agrees_to"][posted.id.hex()]) == 2

@@ -185,7 +185,7 @@ def test_a_reconciliation_that_does_not_agree_says_so_and_is_listed(p2pledger: C
     mirror = "CND100000017@CCDC"
     described = p2pledger(
         "asset", "describe", "--by", "CCDC", "--asset", mirror, "--nature", "mirror", "--cfi", "DBFTFB", "--ticker",
-        "CGB", "--currency", "CNY", "--issue-size", 0, "--issue-date", "2026-01-05", "--maturity-date",
+        "CGB", "--currency", "CNY", "--issue-size", "any", "--issue-date", "2026-01-05", "--maturity-date",
         "2036-01-05", "--governing-law", "CN", "--documents", "cd" * 32, *young_place,
     )  # fmt: skip
     assert described.code == 0, described.talk
