@@ -112,6 +112,7 @@ def _cause_of(pool: Pool) -> Cause:
 def try_withdrawal(books: Books, block: BlockContext, asset: bytes, account: bytes) -> None:
     """Refuse like an owner's withdrawal of the smallest note that pays anything. The caller discards ``books``."""
     pool = require_pool(books, asset)
+    require_no_pool_account(books, account)
     units = -(-pool.units // pool.proceeds) if pool.proceeds else min(pool.units, 1)
     require_open(books, block, WithdrawNote(account, asset, b"", account, b"", units, b""))
     permissions.require(books, block, account, WithdrawNote.code, asset=asset, amount=units)

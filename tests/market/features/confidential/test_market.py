@@ -381,6 +381,10 @@ def test_a_view_foresees_a_refused_withdrawal(reason, is_closing):
         world.do(withdrawal(world, 70, asset), owner)
 
 
+def test_the_view_of_withdrawals_refuses_the_pools_own_account():
+    assert asked(pooled(), NoteWithdrawal, "note_withdrawal", BOND, pool_account(BOND)).reason == "pool_account"
+
+
 def test_a_successor_takes_over_an_expelled_keepers_pool():
     world, keeper = council(), account("ccdc")
     world.do(Issue(BOND_ACROSS, ALICE, 100), "issuer")
