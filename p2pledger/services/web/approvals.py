@@ -9,7 +9,7 @@ from heapq import merge
 from itertools import groupby
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.checks.booking_warnings import encode_deals
+from p2pledger.client.api.checks.booking_warnings import describe_crossed_posting, encode_deals
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of
 from p2pledger.client.api.drafting.approvals import OPEN_STATUSES, signatures_to_check
 from p2pledger.client.api.reading.labels import identifiers_in
@@ -24,7 +24,7 @@ from p2pledger.primitives.market.approvals import DecideApproval
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
-from p2pledger.primitives.responses.keys import DraftLine
+from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.schemas import OPTIONAL
 from p2pledger.services.web.read_context import ReadContext
@@ -93,16 +93,32 @@ def posted_drafts(context: ReadContext, who: _Who = b"", after: _After = b"", li
 
 
 def find_repeated_deal(decision: DecideApproval, context: ReadContext) -> str:
-    """Return the warning if a request would sign a deal that its firm may have booked since, or "".
+    """Return the warning if a request would sign a deal that its firm may have booked or posted since, or "".
 
     It reads as the submitter, who must learn nothing about the requests of others.
     """
+    postings: tuple[DraftLine, ...] = ()
     for _, draft in signatures_to_check(context.view("approval", decision.approval, b"").lines):
-        for batch in encode_deals(operations_of(context.view("posted_draft", draft))):
+        line = context.view("posted_draft", draft)
+        batches = encode_deals(operations := operations_of(line))
+        for batch in batches:
             for warning in context.view("booking_warnings", decision.by, batch).lines:
                 if warning.sentence:
                     return str(warning.sentence)
+        if operations and not batches:  # The bookings compare the others.
+            postings = postings or _read_postings(context, decision.by)
+            if sentence := describe_crossed_posting(operations, line.by, postings):
+                return sentence
     return ""
+
+
+def _read_postings(context: ReadContext, party: bytes) -> tuple[DraftLine, ...]:
+    page: DraftList = context.view("posted_drafts", party, b"")
+    lines = page.lines
+    while page.next:
+        page = context.view("posted_drafts", party, page.next)
+        lines += page.lines
+    return lines
 
 
 def _describer(context: ReadContext, steps: tuple[ApprovalStepLine, ...]) -> StepDescriber:

@@ -41,3 +41,25 @@ def test_an_approval_is_refused_beside_a_deal_that_came_after_its_request(cluste
     decision = ledger.client.draft([DecideApproval(bytes.fromhex(plain), account, True, b"\x01")], account).sign([key])
     assert json.loads(web.ask("/api/v1/transactions", "POST", decision)[1])["code"] == "risk_not_accepted"
     assert ledger.approve(ledger.approval(separate)).line.weight == 2
+
+
+def test_an_approval_is_refused_beside_the_firms_own_later_posting(cluster, web, p2pledger, tmp_path):
+    ledger, buyer = cluster.ledger(), "broker-4"
+    sale = {"seller": SELLER, "buyer": buyer, "security": BOND, "quantity": 3, "price": f"30 {CASH}"}
+    theirs = ledger.post(ledger.draft("trade", **sale), by=SELLER).id.hex()
+    with accept_risk("unchecked-key,lockout"):
+        ledger.market.set_policy(account=buyer, policy=f"2 of {buyer}, {COLLEAGUE} version 2").check()
+    clerk = directory_of(cluster, tmp_path / "clerk", buyer)
+    request = p2pledger("draft", "sign", theirs, buyer, "--for-approval", "--json", "-d", clerk).values["id"]
+    own = ledger.post(ledger.draft("trade", **sale), by=buyer, separate=True)
+    web.reach(ledger.read_barrier())
+
+    with pytest.raises(InvalidInput, match="may repeat a deal"):
+        ledger.approve(ledger.approval(request))
+    account, key = ledger.names().accounts[buyer], cluster.consortium.member_keys[COLLEAGUE]
+    approval = DecideApproval(bytes.fromhex(request), account, True, b"\x01")
+    decision = ledger.client.draft([approval], account).sign([key])
+    refusal = json.loads(web.ask("/api/v1/transactions", "POST", decision)[1])
+    assert (refusal["code"], own.id.hex() in str(refusal)) == ("risk_not_accepted", True)
+    web.reach(ledger.decline(own.id, by=buyer).line.ended_height)
+    assert json.loads(web.ask("/api/v1/transactions", "POST", decision)[1])["code"] == "ok"

@@ -97,7 +97,14 @@ def require_no_equal_posting(operations: Sequence[Operation], own: Iterable[Draf
 
 
 def require_no_crossed_posting(operations: Sequence[Operation], poster: bytes, lines: Iterable[DraftLine]) -> None:
-    """Raise InvalidInput ``already_booked`` if another account has an open draft of the same operations.
+    """Raise InvalidInput ``already_booked`` if another account has an open draft of the same operations."""
+    if what := describe_crossed_posting(operations, poster, lines):
+        hint = f"Decline one of the two, and sign the other. {_SEPARATE_HINT}"
+        raise InvalidInput(what, why="both could settle", hint=hint, code="already_booked")
+
+
+def describe_crossed_posting(operations: Sequence[Operation], poster: bytes, lines: Iterable[DraftLine]) -> str:
+    """Return a sentence that names another account's open draft of the same operations, or "".
 
     Two firms that both draft their trade would otherwise settle it twice. Their keys tell nothing apart, since each
     chooses its own. But an equal key lets only one of the drafts settle.
@@ -112,9 +119,8 @@ def require_no_crossed_posting(operations: Sequence[Operation], poster: bytes, l
             if other_digest == digest and not is_same_draft:
                 crossed[line.id] = other_key
     if crossed and not (key and key in crossed.values()):
-        what = f"the equal draft {min(crossed).hex()} of another party is still open"
-        hint = f"Decline one of the two, and sign the other. {_SEPARATE_HINT}"
-        raise InvalidInput(what, why="both could settle", hint=hint, code="already_booked")
+        return f"the equal draft {min(crossed).hex()} of another party is still open"
+    return ""
 
 
 def _identity(operations: Sequence[Operation]) -> tuple[bytes, bytes]:
