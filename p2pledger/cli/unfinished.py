@@ -35,6 +35,7 @@ from typing import TYPE_CHECKING, Any, Final
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
     from p2pledger.client.api.sending.outbox import Outbox
     from p2pledger.client.api.sending.tracking import TrackedTransaction
     from p2pledger.primitives.schema.schemas import Operation
@@ -127,6 +128,27 @@ class RunningCommand:
         """Raise InvalidInput ``interrupted_earlier`` if a command may have undone the interrupted run's success."""
         if self._is_taken_over and _marker_of(self._path).exists():
             raise self.old_record_error(f"{why}, but a later command may have undone it", "before other changes")
+
+    async def require_present_units(self, client: Client, operations: Sequence[Operation]) -> None:
+        """Raise InvalidInput ``interrupted_earlier`` if a reorganisation has followed the run with the same key.
+
+        Call it only if the command ``is_repeat``.
+        """
+        from p2pledger.client.api.checks.void_drafts import find_reorganisation_since
+        from p2pledger.client.api.sending.clocks import read_node_clock
+
+        age_ms = int(1_000 * (time.time() - self._path.stat().st_mtime))
+        began_ms = (await read_node_clock(client)).time_ms - age_ms
+        if event := await find_reorganisation_since(client, operations, began_ms):
+            raise self.changed_units_error(event)
+
+    @property
+    def is_repeat(self) -> bool:
+        """Whether the command continues an equal one that was interrupted."""
+        return self._is_taken_over
+
+    def changed_units_error(self, event: str) -> InvalidInput:
+        return self.old_record_error("its quantities would now count the new units", f"before {event}")
 
     def old_record_error(self, why: str, when: str = "more than a day ago") -> InvalidInput:
         what = f"an equal command was interrupted {when}, so nothing new was sent"

@@ -1,10 +1,13 @@
 """An interrupted command names its transaction, and an equal one finds out what became of it."""
 
 import json
+import os
 import re
 import signal
 import subprocess
+import time
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -14,7 +17,15 @@ from p2pledger.engine.rpc.connection import TimedOut
 from p2pledger.engine.server.hosting.children import module_command
 from tests.cli.conftest import environment
 from tests.client.api.market_calls import BOND, CASH
+from tests.market.features.applications.files import write
 from tests.polling import wait_until
+
+VAULT = """
+class App(Application):
+    @transaction
+    def deposit(self, ctx: Context) -> None:
+        ctx.accept("DE0007164600@CSDC", 50)
+"""
 
 
 @pytest.fixture
@@ -83,6 +94,36 @@ def test_a_repeat_after_a_split_does_not_move_the_new_units(p2pledger):
         cluster.fast_forward("2d")
         assert p2pledger(*words).values["code"] == "interrupted_earlier"
         assert ledger.holdings("broker-1")[share] == 100
+        assert p2pledger(*words, "--once", "checked").code == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("route", ["approval", "application"])
+def test_a_repeat_with_an_automatic_key_notices_a_split_too(p2pledger, tmp_path, route):
+    share, application = "DE0007164600@CSDC", write(tmp_path / "vault.py", VAULT)
+    words = {
+        "approval": ("tx", "transfer", "broker-1", "broker-2", share, 50, "--for-approval"),
+        "application": ("application", "call", "deposit", "--by", "broker-1", "--pay", f"{share}=50"),
+    }[route]
+
+    async def time_out(*arguments, **options):
+        raise TimedOut("no outcome")
+
+    with sync.Cluster(1, application=application, brokers=3, processes=False, start="2031-03-04") as cluster:
+        ledger, words = cluster.ledger(), (*words, "--json", "-d", cluster.directory)
+        ledger.market.define(asset=share, kind="security", decimals=0, issuer="broker-2", name="Share").check()
+        ledger.market.issue(asset=share, target="broker-1", amount=1_000).check()
+        split = {"kind": "split", "outturns": f"{share},1,10,0", "record_day": "2031-03-04"}
+        ledger.market.announce_reorganisation(by="broker-2", asset=share, **split).check()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Client, "_deliver", time_out)
+            p2pledger(*words)
+        cluster.fast_forward(datetime(2031, 3, 5, 1, tzinfo=UTC))
+        [record] = cluster.directory.glob("unfinished/*")
+        for age_s, when in (90_000, "more than a day ago"), (7_200, f"before the split of {share}"):
+            os.utime(record, (time.time() - age_s,) * 2)
+            for _ in range(2):
+                assert f"interrupted {when}," in p2pledger(*words).values["what"]
         assert p2pledger(*words, "--once", "checked").code == 0
 
 

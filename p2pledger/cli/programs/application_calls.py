@@ -79,6 +79,9 @@ def call(
         if sending.simulate:
             await _simulate(ledger, calls, by, sending)
         else:
+            if current_command().is_repeat and not await ledger.find_outcome(calls[0].by or by, once):
+                drafted = await ledger.draft_calls(calls, by=by)
+                await current_command().require_present_units(ledger.client, drafted.transaction.operations)
             await _send(ledger, calls, by, once, sending)
         return ()
 

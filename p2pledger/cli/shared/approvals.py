@@ -71,6 +71,8 @@ def request_approval(
         queue.warn = warn
         try:
             steps = await build(queue.client)
+            if current_command().is_repeat:
+                await current_command().require_present_units(queue.client, [each for step in steps for each in step])
             return await queue.prepare(steps, time.time_ns() // 1_000_000 + remote.ahead_ms(), **terms)
         except InvalidInput:
             if first := await queue.find_repeated(by, terms.get("once", ""), terms.get("content", b"")):

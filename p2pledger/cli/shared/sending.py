@@ -329,12 +329,7 @@ async def _finish_interrupted(
         return await _describe(client, body, first)
     echo(f"it had no effect: {Reason(first.code).title}")
     if event := await find_later_reorganisation(client, body):
-        raise InvalidInput(
-            f"the interrupted command may be older than {event}",
-            why="its quantities would now count the new units",
-            hint=f"Check them. {command.how_to_start_anew}",
-            code="interrupted_earlier",
-        )
+        raise command.changed_units_error(event)
     return None
 
 

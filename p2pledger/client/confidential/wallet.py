@@ -294,9 +294,9 @@ class Wallet:
         try:
             found = (await self._client.view(NoteWithdrawal, "note_withdrawal", asset, self._account)).statement
         except RequestFailed as error:
-            if error.code != "unknown_view":
+            if error.code not in ("unknown_view", "not_entitled"):
                 raise
-            cause = "the node's release cannot check it"
+            cause = "this node cannot check it for you"
         else:
             if not found.reason:
                 return

@@ -62,6 +62,12 @@ async def find_later_reorganisation(client: SharedReads, body: Transaction) -> s
     return event if reorganised_ms and await _fetch_made_ms(client, body) < reorganised_ms else ""
 
 
+async def find_reorganisation_since(client: SharedReads, operations: Sequence[Operation], made_ms: int) -> str:
+    """Return the description of a reorganisation of the operations' assets after a time, or ""."""
+    reorganised_ms, event = await _fetch_last_reorganisation(client, operations)
+    return event if made_ms < reorganised_ms else ""
+
+
 async def _fetch_made_ms(client: SharedReads, body: Transaction) -> int:
     stamp, valid_until = body.operations[-1], body.valid_until
     if isinstance(stamp, StampDraft):

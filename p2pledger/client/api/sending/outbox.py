@@ -182,7 +182,8 @@ class Outbox:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             self._end_offset = self._read(file)
-            os.ftruncate(file, self._end_offset)
+            if os.fstat(file).st_size > self._end_offset:  # The file's time dates an interrupted command.
+                os.ftruncate(file, self._end_offset)
         except BlockingIOError:
             os.close(file)
             hint = "Give each connection its own outbox"
