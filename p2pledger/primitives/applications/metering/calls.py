@@ -91,6 +91,7 @@ _LEADING_PARAMETERS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(_names(itertools="combinations combinations_with_replacement permutations"), ("iterable",)),
     **dict.fromkeys(_names(re="sub subn"), ("pattern", "repl")),
     "copy.copy": ("x",),
+    "decimal.localcontext": ("ctx",),
     "functools.cmp_to_key": ("mycmp",),
     "shuffle": ("x",),
     "strftime": ("format",),
@@ -181,11 +182,11 @@ _CHANGING_METHODS: Final = frozenset(
     "__delattr__ __delitem__ __setattr__ __setitem__ add append appendleft clear difference_update discard extend "  # noqa: SIM905
     "extendleft insert intersection_update move_to_end pop popitem popleft put remove resize reverse rotate setdefault "
     "sort subtract symmetric_difference_update take_bytes update "
-    "__iadd__ __iand__ __imul__ __ior__ __isub__ __ixor__ byteswap frombytes fromlist fromunicode".split()
+    "__iadd__ __iand__ __imul__ __ior__ __isub__ __ixor__ byteswap clear_traps frombytes fromlist fromunicode".split()
 )
 _LASTING: Final = (type, ModuleType, type(SupportsAbs[int]))
 """Classes, modules, and an alias such as ``Box[int]``, which passes each assignment on to its class."""
-_SHARED_CONTEXTS: Final = (decimal.BasicContext, decimal.ExtendedContext)
+_COPYING_CONTEXT: Final = _names(copy="copy deepcopy", decimal="localcontext setcontext")
 _CONTAINERS: Final = (dict, frozendict, list, set, deque)
 _BUILT_FROM_ITEMS: Final = (*_CONTAINERS, tuple, frozenset, *TEXTS)
 _PATTERN_FUNCTIONS: Final = {
@@ -310,6 +311,12 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
         if name in _CONSUMING and arguments and isinstance(arguments[0], Iterator):
             arguments[0] = list(arguments[0])
         _charge(meter, receiver, name, arguments, options)
+        if name in _COPYING_CONTEXT and arguments:
+            arguments[0] = _drop_old_flags(meter, arguments[0])
+        elif name == "copy" and isinstance(receiver, decimal.Context):
+            function = _drop_old_flags(meter, receiver).copy
+    if type(receiver) is string.Formatter and name in ("format", "vformat"):
+        function = getattr(_ChargedFormatter(), name)  # Only it sees a specification with its nested fields filled.
     if name in ("format", "format_map") and isinstance(receiver, str) and _has_guarded_spec(receiver):
         values = (arguments, options) if name == "format" else ((), *arguments)
         function, arguments, options = _ChargedFormatter().vformat, [receiver, *values], {}
@@ -323,6 +330,14 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):
         return map(_charge_item, result)
     return result if name in _SELECTING else with_order(result)
+
+
+def _drop_old_flags(meter: Meter, value: Any) -> Any:
+    """Return a copy without flags for a sealed decimal context, whose flags remain from earlier runs."""
+    if isinstance(value, decimal.Context) and id(value) in meter.sealed:
+        value = value.copy()
+        value.clear_flags()
+    return value
 
 
 def _takes_single_items(name: str, arguments: list[Any]) -> bool:
@@ -422,8 +437,6 @@ def _require_changeable(meter: Meter, target: object) -> None:
         raise read_only_error()
     if isinstance(target, memoryview):
         _require_changeable(meter, target.obj)
-    elif isinstance(target, decimal.Context) and target in _SHARED_CONTEXTS:
-        raise state_error("a context of the module decimal")
     elif ChainMap in kind.__mro__:  # ``isinstance`` is slow for a class with an abstract base.
         for first in vars(target).get("maps", ())[:1]:
             _require_changeable(meter, first)

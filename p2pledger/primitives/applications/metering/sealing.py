@@ -6,8 +6,10 @@ it before it happens, since queries run beside blocks. A library's object is sea
 
 from __future__ import annotations
 
+import decimal
 import functools
 import gc
+import io
 import sys
 from collections import ChainMap, UserDict, UserList, defaultdict, deque
 from collections.abc import Callable, Iterable
@@ -55,6 +57,7 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
     waiting: deque[tuple[str, Any]] = deque([("self", vars(instance))])
     for namespace in namespaces.values():
         waiting += [(name, value) for name, value in namespace.items() if not name.startswith("__")]
+    waiting += [("a context of the module decimal", each) for each in (decimal.BasicContext, decimal.ExtendedContext)]
     standard_streams = {id(each) for each in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)}
     while waiting:
         name, value = waiting.popleft()
@@ -62,6 +65,8 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
         if (isinstance(value, _UNSEALED) and not is_own) or id(value) in sealed or id(value) in standard_streams:
             continue
         sealed[id(value)] = name, value
+        if isinstance(value, decimal.Context):
+            waiting.append((name, value.traps))
         if isinstance(value, type):
             if value.__module__ in namespaces:
                 _hide_addresses(value)
@@ -86,6 +91,8 @@ def seal(modules: Iterable[ModuleType], instance: object) -> Sealed:
 
 def find_sealing_fault(value: object) -> str:
     """Return why an object must not outlive a call, or an empty text if the guards can protect it."""
+    if isinstance(value, io.StringIO | io.BytesIO) and value.closed:  # A ``with`` statement leaves its variable.
+        return ""
     if _UNGUARDED.isdisjoint(f"{base.__module__}.{base.__name__}" for base in type(value).__mro__):
         return ""
     return f"holds a {type(value).__name__}, which changes when it is used: create it inside the method"

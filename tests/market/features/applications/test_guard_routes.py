@@ -7,15 +7,18 @@ from p2pledger.engine.directory.applications import read_application
 from p2pledger.validation import Sandbox
 
 HEAD = """
-import array, bisect, codecs, collections, datetime, decimal, functools, graphlib, heapq, io, itertools, json, operator
-import random, string, struct, sys, time, zlib
+import array, bisect, codecs, collections, copy, datetime, decimal, functools, graphlib, heapq, io, itertools, json
+import operator, random, string, struct, sys, time, zlib
 from collections import ChainMap
 from decimal import Decimal
 from p2pledger.application import *
 
 DAY, NOON = datetime.date(2027, 1, 2), datetime.datetime(2027, 1, 2, 12, tzinfo=datetime.UTC)
 DEFAULTS, DECK, BUFFER, NUMBERS = {"n": 0}, [1, 2, 3], bytearray(4), array.array("b")
-ROWS, LOG = iter([1, 2]), sys.stderr
+ROWS, LOG, CENTS = iter([1, 2]), sys.stderr, decimal.Context(12)
+
+with io.StringIO("a b") as file:
+    WORDS = file.read().split()
 
 class Money(decimal.Context): pass
 
@@ -59,6 +62,8 @@ MACHINE_FORMATS = [
     "'{:{}}'.format(DAY, '%s')",
     "'{day:%s}'.format_map({'day': DAY})",
     "string.Formatter().format('{:%s}', DAY)",
+    "string.Formatter().format('{:{}}', DAY, '%s')",
+    "string.Formatter().vformat('{0:{spec}}', [DAY], {'spec': '%s'})",
     "operator.methodcaller('strftime', '%s')(DAY)",
     *(f"time.strftime('{each}', time.gmtime(0))" for each in ("%s", "%z", "%Z")),
     "datetime.datetime.strptime('2027 UTC', '%Y %Z')",
@@ -82,6 +87,10 @@ STATEFUL = [
     "operator.imul(DECK, 2)",
     "operator.methodcaller('append', 1)(DECK)",
     "decimal.ExtendedContext.prec = 5",
+    "decimal.ExtendedContext.traps[decimal.Inexact] = True",
+    "CENTS.traps[decimal.Inexact] = True",
+    "CENTS.traps.update({decimal.Inexact: True})",
+    "CENTS.clear_traps()",
 ]
 STORED = [
     *(f"heapq.{each}(tags)" for each in ("heapify", "heappop", "heapify_max", "heappop_max")),
@@ -119,9 +128,24 @@ ORDINARY = {
     "heap = list(tags)\nheapq.heapify(heap)\nbisect.insort(a=heap, x='c')\nreturn heap": ["a", "b", "c"],
     "return heapq.nsmallest(n=1, iterable=tags, key=operator.methodcaller('upper'))": ["a"],
     "class Names:\n    key = operator.methodcaller('upper')\nreturn Names().key('a')": "A",
+    "return string.Formatter().format('{:{}} {:>{}}', DAY, '%F', WORDS[0], 2)": "2027-01-02  a",
+    "with decimal.localcontext(CENTS) as local:\n    local.traps[decimal.Inexact] = True\nreturn local.prec": 12,
     "json.dump(tags, text := io.StringIO())\nreturn text.getvalue()": '["b", "a"]',
 }
-BODIES = [*TOO_PRECISE, *MACHINE_FORMATS, *STATEFUL, *STORED, *ENDLESS, *ORDINARY]
+ROUNDING = "CENTS.divide(1, 3), decimal.ExtendedContext.divide(1, 3)"
+COPIED_FLAGS = [
+    f"{copying}\nwas = local.flags[decimal.Inexact]\nlocal.divide(1, 3)\nreturn [was, local.flags[decimal.Inexact]]"
+    for copying in (
+        "with decimal.localcontext(CENTS) as local: pass",
+        "with decimal.localcontext(ctx=CENTS, prec=5) as local: pass",
+        "with decimal.localcontext(decimal.ExtendedContext) as local: pass",
+        "decimal.setcontext(CENTS)\nlocal = decimal.getcontext()",
+        "local = CENTS.copy()",
+        "local = copy.copy(CENTS)",
+        "local = copy.deepcopy(CENTS)",
+    )
+]
+BODIES = [*TOO_PRECISE, *MACHINE_FORMATS, *STATEFUL, *STORED, *ENDLESS, *ORDINARY, ROUNDING, *COPIED_FLAGS]
 
 
 def write_application(folder, bodies=("pass",), top=""):
@@ -158,6 +182,12 @@ def test_a_method_is_refused(run, body, why):
 @pytest.mark.parametrize(("body", "expected"), ORDINARY.items())
 def test_ordinary_code_is_not_refused(run, body, expected):
     assert run(body) == expected
+
+
+@pytest.mark.parametrize("body", COPIED_FLAGS)
+def test_a_copy_of_a_global_context_has_no_flags_of_earlier_calls(run, body):
+    run(ROUNDING)
+    assert run(body) == [False, True]
 
 
 @pytest.mark.parametrize(
