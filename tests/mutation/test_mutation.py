@@ -79,8 +79,7 @@ def count_down(number):
 def may_pay(amount):
     return 0 < amount and amount != 13
 """
-TESTS = """
-from rules import Account, count_down, fee, may_pay
+TESTS = """from rules import Account, count_down, fee, may_pay
 
 def test_cover():
     assert Account().is_covered

@@ -10,7 +10,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 import p2pledger
-from p2pledger import Ledger, Reason, Transfer, asset_id
+from p2pledger import Ledger, Reason, SignedTransaction, Transfer, asset_id
 from p2pledger.client.api.sending.deliveries import NotFinalInTime
 from p2pledger.engine.rpc import batching
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -279,15 +279,24 @@ async def test_every_call_settles_once_while_its_node_is_lost():
 
 
 @pytest.mark.slow
-async def test_a_vote_is_not_submitted_among_trades():
+async def test_a_vote_is_not_submitted_among_trades(monkeypatch):
     async with local_cluster() as cluster:
         client, people = await cluster.client(), cluster.consortium
         ledger, one = Ledger(client, people.member_keys.values()), people.account("broker-1")
         vote = await ledger.operation("cast_vote", by="broker-1", proposal="00" * 32, ranking=[1])
         transfer = Transfer(one, people.account("broker-2"), asset_id(BOND), 1)
-        with requests_of(ledger) as requests:
-            await gather(*[client.transact([each], one, [people.keypair("broker-1")]) for each in (vote, transfer) * 3])
-        assert requests["submit"] == 3 + 1
+        send_request, messages = client._send_request, []
+
+        def recording(kind, first, *rest):
+            if not rest and not isinstance(first, str):
+                signed = [SignedTransaction.decode(each, limit_bytes=len(each)) for each in first]
+                messages.append([each.transaction.operations[0] for each in signed])
+            return send_request(kind, first, *rest)
+
+        monkeypatch.setattr(client, "_send_request", recording)
+        await gather(*[client.transact([each], one, [people.keypair("broker-1")]) for each in (vote, transfer) * 8])
+        assert [each for each in messages if vote in each] == [[vote]] * 8
+        assert len(messages) <= 8 + 2  # Trio's order of tasks may split the transfers once.
 
 
 async def test_a_batched_query_takes_only_small_queries_and_may_end_early(monkeypatch):
