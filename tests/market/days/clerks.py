@@ -27,8 +27,13 @@ class Clerk:
                 yield allocation_of(trade, identifier), self.firm, firm_of(trade.seller)
 
     def cancellation(self, trade, role):
-        """Return her request to cancel a trade. A venue's report binds the accounts in it, and a pair the firms."""
-        identifier = next(key for key, (_, booked) in (*self.sides.items(), *self.reports.items()) if booked == trade)
+        """Return her request to cancel a trade. A venue's report binds the accounts in it, and a pair the firms.
+
+        Return None if she has no instruction of that trade.
+        """
+        known = *self.sides.items(), *self.reports.items()
+        if (identifier := next((key for key, (_, booked) in known if booked == trade), None)) is None:
+            return None
         principal = self.run.status(identifier).trade or identifier
         return Cancel(principal, ACCOUNTS[trade.account(role) if principal in self.reports else self.firm])
 

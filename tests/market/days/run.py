@@ -162,6 +162,9 @@ class Run:
         """Both firms cancel a trade, and so does its venue if the trade is that venue's report."""
         firms = {role: firm_of(trade.account(role)) for role in ROLES}
         steps = [(self.clerks[firm].cancellation(trade, role), firm) for role, firm in firms.items()]
+        if not all(request for request, _ in steps):
+            self.refusals.append(f"a firm has no instruction by which to cancel {trade.reference.lower()}")
+            return
         if trade.venue and steps[0][0].instruction == (report := report_of(trade)).id:
             steps.append((Cancel(report.id, report.by), trade.venue))
         receipts = self.world.block(*(self.world.signed(*step) for step in steps))
