@@ -9,7 +9,7 @@ from heapq import merge
 from itertools import groupby
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.checks.booking_warnings import describe_crossed_posting, encode_deals
+from p2pledger.client.api.checks.booking_warnings import describe_crossed_posting, encode_deals, may_cross
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of
 from p2pledger.client.api.drafting.approvals import OPEN_STATUSES, signatures_to_check
 from p2pledger.client.api.reading.labels import identifiers_in
@@ -105,7 +105,7 @@ def find_repeated_deal(decision: DecideApproval, context: ReadContext) -> str:
             for warning in context.view("booking_warnings", decision.by, batch).lines:
                 if warning.sentence:
                     return str(warning.sentence)
-        if operations and not batches:  # The bookings compare the others.
+        if may_cross(operations):
             postings = postings or _read_postings(context, decision.by)
             if sentence := describe_crossed_posting(operations, line.by, postings):
                 return sentence

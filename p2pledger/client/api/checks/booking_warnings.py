@@ -9,7 +9,7 @@ from typing import Final
 
 from p2pledger.client.api.client import Client
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.drafts import ExecuteDraft, StampDraft, encode_operations, without_stamp
 from p2pledger.primitives.reasons import ALREADY_BOOKED_HINT, Reason, reason_message
@@ -94,6 +94,14 @@ def require_no_equal_posting(operations: Sequence[Operation], own: Iterable[Draf
                 hint = "Make a further draft with its own idempotency key (--once)"
                 raise InvalidInput(what, why="only one of them can settle", hint=hint, code="already_booked")
             raise InvalidInput(what, why="both could settle", hint=_SEPARATE_HINT, code="already_booked")
+
+
+def may_cross(operations: Sequence[Operation]) -> bool:
+    """Return whether another party's equal draft would move the units again.
+
+    The bookings compare other deals, and an operation on an existing record, such as a cancellation, counts once.
+    """
+    return any(isinstance(each, Transfer) for each in operations)
 
 
 def require_no_crossed_posting(operations: Sequence[Operation], poster: bytes, lines: Iterable[DraftLine]) -> None:

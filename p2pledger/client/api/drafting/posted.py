@@ -13,7 +13,7 @@ from datetime import timedelta
 from functools import partial
 
 from p2pledger.client.api.checks.booking_warnings import (
-    encode_deals,
+    may_cross,
     require_no_crossed_posting,
     require_no_equal_posting,
     require_no_rival,
@@ -190,7 +190,7 @@ class PostedDrafts:
         await self._read_with_retry(partial(require_usable, self.client, draft, "posting"))
         if not separate:
             require_no_equal_posting(body.operations, [line for line in lines if line.by == by])
-            if not encode_deals(body.operations):
+            if may_cross(body.operations):
                 require_no_crossed_posting(body.operations, by, lines)
             await self._read_with_retry(partial(require_no_unattributed, self.client, body.operations, by))
         post = PostDraft(by, body.salt, operations, deadline_ms(deadline, max(now_ms, ledger_ms)), separate)
@@ -219,7 +219,7 @@ class PostedDrafts:
         """Refuse a deal that the signer may have booked. The poster's own similar bookings are other deals."""
         require = require_no_unattributed if by == draft.line.by else require_no_rival
         await self._read_with_retry(partial(require, self.client, draft.operations, by))
-        if draft.operations and not encode_deals(draft.operations):  # The bookings compare the others.
+        if may_cross(draft.operations):
             try:
                 require_no_crossed_posting(draft.operations, draft.line.by, (await self._fetch_drafts(by))[0])
             except RequestFailed as error:
