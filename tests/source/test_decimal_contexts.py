@@ -12,6 +12,8 @@ def test_each_rounding_method_names_a_context_of_the_package():
     for path in PACKAGE.rglob("*.py"):
         if path.parent == PACKAGE / "primitives/applications" and path.name in ("isolation.py", "modules.py"):
             continue  # It does no arithmetic, and only keeps the context of a user's file apart from the process's.
+        if path == PACKAGE / "primitives/applications/metering/prices.py":
+            continue  # The price of an application's arithmetic depends on the application's own precision.
         text = path.read_text("utf-8")
         for call in (each for each in CALLS if each in text):
             lines = (line for line in text.splitlines() if call in line)
