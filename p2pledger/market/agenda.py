@@ -68,8 +68,8 @@ from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
 lazy from p2pledger.market.features.obligations.collection import claimed_action
 lazy from p2pledger.market.features.repo.income import owed_action
+lazy from p2pledger.market.features.settlement.actions.market_claims import claims_of
 lazy from p2pledger.market.features.settlement.fails.corrections import upgrade_penalties
-lazy from p2pledger.market.features.settlement.market_claims import claims_of
 
 _MAX_FAULTS: Final = 16
 """A block runs at most this many tasks that fault.

@@ -24,7 +24,7 @@ from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.execution.trials import trial_mode, try_calls
 from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.features.confidential.legs import count_legs
-from p2pledger.market.features.settlement.fails.outages import without_routine_watches
+from p2pledger.market.features.settlement.timing.outages import without_routine_watches
 from p2pledger.market.history.feed_record import encode_record
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.launcher import keep_index

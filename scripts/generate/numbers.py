@@ -52,18 +52,13 @@ from p2pledger.market.features.programs.rows import File, FileRow, Slot
 from p2pledger.market.features.retention.feature import PAGE_COST
 from p2pledger.market.features.retention.instructions import CORE_ROW_COST, MAX_CYCLES
 from p2pledger.market.features.settlement import indexes
+from p2pledger.market.features.settlement.actions.market_claims import LateLeg
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
 from p2pledger.market.features.settlement.credit.usage import UseRow
-from p2pledger.market.features.settlement.fails.parts import PartialConsent, PieceOf, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.fails.settings import FailRulesRow
 from p2pledger.market.features.settlement.indexes import NewSide
-from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
-from p2pledger.market.features.settlement.matching.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.matching.near_matches import MAX_AFFIRMED_LISTED, AffirmedSides
-from p2pledger.market.features.settlement.matching.terms import MAX_COUNTERPARTS, MAX_NEIGHBOURS
-from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.queue.floods import FLOOD_SLOT_MS, FLOOD_SPREAD_MS, FLOOD_STEP_MS, FLOOD_TASKS
 from p2pledger.market.features.settlement.queue.rows import (
     DeferredAttempt,
@@ -84,6 +79,11 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
+from p2pledger.market.features.settlement.search.match_index import MAX_SIMILAR
+from p2pledger.market.features.settlement.search.terms import MAX_COUNTERPARTS, MAX_NEIGHBOURS
+from p2pledger.market.features.settlement.timing.settings import FailRulesRow
+from p2pledger.market.features.settlement.trade.parts import PartialConsent, PieceOf, Pieces
+from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, KeyedInstruction, MatchingUpgrade
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag

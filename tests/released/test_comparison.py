@@ -8,7 +8,8 @@ import pytest
 
 import p2pledger
 from p2pledger import core
-from p2pledger.market.features.settlement import real_time, settling
+from p2pledger.market.features.settlement.settling import rules
+from p2pledger.market.features.settlement.timing import real_time
 from tests.market.walk.tally import Tally
 from tests.released.comparison import __main__ as comparison
 from tests.released.comparison.matching import count_deals
@@ -60,7 +61,7 @@ def test_a_removed_gate_is_reported_with_the_command_that_repeats_it(release, mo
     def without_gate(books, context, row):
         return real_time.has_settled_early(books, replace(context, rules_version=7), row)
 
-    monkeypatch.setattr(settling, "has_settled_early", without_gate)
+    monkeypatch.setattr(rules, "has_settled_early", without_gate)
     monkeypatch.setattr(comparison, "open_release", lambda: nullcontext(release))
     seed = next((seed for seed in range(5) if comparison.main(["--seeds", str(seed), "--rules", "6"])), None)
     report = capsys.readouterr().out

@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.sim.business import Cue
 from p2pledger.lab.sim.world import World
 from p2pledger.market.execution.genesis_state import genesis_state
-from p2pledger.market.features.settlement.fails.outages import without_routine_watches
+from p2pledger.market.features.settlement.timing.outages import without_routine_watches
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.reasons import Reason

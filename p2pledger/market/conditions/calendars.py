@@ -13,7 +13,7 @@ repeated one to its first occurrence.
 ``NO_CALENDAR`` serves instructions without a calendar: every UTC day is a business day without a cut-off.
 
 A calendar change applies to later validation only: locked instructions keep their times. Only a *closed* day postpones
-instructions, locked or not (``features/settlement/closures.py``). The operations are in
+instructions, locked or not (``settlement/timing/closures.py``). The operations are in
 ``features/calendars/rules.py``.
 
 The core reads the same calendars (``native/market/calendars.c``): keep both in sync.

@@ -10,7 +10,7 @@ account's free money (``holdings/buckets.py``). Customers' shares in an omnibus 
 income becomes their share of that account's money.
 
 Income that belongs to the other side of a trade gives rise to a *market claim*
-(``features/settlement/market_claims.py``):
+(``features/settlement/actions/market_claims.py``):
 
                    on a trade that settles            belongs to the buyer if
     interest       after the record date has ended    the trade was due to settle by the record date

@@ -35,7 +35,7 @@ from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.schema.schemas import Operation
 lazy from p2pledger.market.features.offerings.rows import OfferingRow, Status
 lazy from p2pledger.market.features.repo.rows import RepoRow
-lazy from p2pledger.market.features.settlement.agreement import has_authorised
+lazy from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
 
 
 def is_protective(books: Books, block: BlockContext, operation: Operation) -> bool:

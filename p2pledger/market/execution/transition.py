@@ -94,8 +94,8 @@ from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
 from p2pledger.market.features.settlement.legacy.reviews import schedule_retries
-from p2pledger.market.features.settlement.matching.trade_keys import forget_trade_keys
-from p2pledger.market.features.settlement.queue.waking import wake_queues
+from p2pledger.market.features.settlement.settling.waking import wake_queues
+from p2pledger.market.features.settlement.trade.trade_keys import forget_trade_keys
 from p2pledger.market.features.validators.elastic import count_block
 from p2pledger.market.gas import GAS_PER_WORK, GasBudget
 from p2pledger.market.holdings.backlog import note_backdated

@@ -13,7 +13,7 @@ from p2pledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.contracts.views import contract
 from p2pledger.market.features.retention.rows import leaf_of
-from p2pledger.market.features.settlement.fees import hidden_legs, visible_added_charges
+from p2pledger.market.features.settlement.legs.fees import hidden_legs, visible_added_charges
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history import marks

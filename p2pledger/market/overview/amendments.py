@@ -29,11 +29,11 @@ from p2pledger.market.features.links.rules import Link, link_key
 from p2pledger.market.features.recovery.rules import GuardiansChange, guardians_of
 from p2pledger.market.features.repo.rows import AgreementRow
 from p2pledger.market.features.restrictions.views import visible_founders
-from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, mandate_id
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of
-from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.timing.settings import fail_rules_of
+from p2pledger.market.features.settlement.trade.parts import PartialConsent
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.frozen_records import replace

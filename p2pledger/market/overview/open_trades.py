@@ -9,7 +9,6 @@ from typing import Final
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.approvals.views import requests_of
-from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.rows import (
@@ -21,6 +20,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.timing.closures import foreseen
 from p2pledger.market.features.settlement.views.affirming import unbooked_key
 from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line

@@ -15,8 +15,8 @@ from p2pledger.market.features.escrow.rules import EscrowStatus
 from p2pledger.market.features.links.indexes import CROSSINGS
 from p2pledger.market.features.payments.indexes import SETTLED_PAYMENTS
 from p2pledger.market.features.payments.rules import PaymentStatus
-from p2pledger.market.features.settlement.charges import principal_legs
 from p2pledger.market.features.settlement.indexes import SETTLED_INSTRUCTIONS
+from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.reading.access import PAGE, Reading
 from p2pledger.market.reading.indexes import Index, at_height

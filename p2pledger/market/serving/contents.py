@@ -7,7 +7,7 @@ from hashlib import sha256
 from typing import Any
 
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
-from p2pledger.market.features.settlement.fees import reveals_fees
+from p2pledger.market.features.settlement.legs.fees import reveals_fees
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.board import RequestQuotes, SendQuote

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.links.rules import Link
-from p2pledger.market.features.settlement.fails.settings import FailRulesRow
+from p2pledger.market.features.settlement.timing.settings import FailRulesRow
 from p2pledger.oversight.data.columns import Row
 from p2pledger.oversight.data.source import Source, pages
 from p2pledger.primitives.names import asset_text

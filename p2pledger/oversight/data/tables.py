@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.tables import Asset, Holding, Lock, Party, Table
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.fees import hidden_legs, visible_added_charges
+from p2pledger.market.features.settlement.legs.fees import hidden_legs, visible_added_charges
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,

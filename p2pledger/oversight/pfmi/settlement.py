@@ -7,7 +7,7 @@ from typing import Final
 
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.links.rules import Link
-from p2pledger.market.features.settlement.fails.settings import FailRulesRow
+from p2pledger.market.features.settlement.timing.settings import FailRulesRow
 from p2pledger.market.reading.access import NoView
 from p2pledger.oversight.pfmi.facts import Evidence, Facts, Statement, counted, fact, listed, risk
 from p2pledger.primitives.chain.versions import Gate

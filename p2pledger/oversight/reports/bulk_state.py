@@ -25,8 +25,8 @@ from p2pledger.core import trade_records
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, stored_table
-from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.rows import InstructionRow, leg_key
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.index.layer import BEHIND_ALL
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.codec import encode_trusted

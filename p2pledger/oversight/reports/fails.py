@@ -10,7 +10,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.fees import visible_legs
+from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.rows import IsoReason, require_instruction
 from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.index.past import Past

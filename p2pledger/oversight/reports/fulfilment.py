@@ -17,9 +17,9 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, Protocol
 
 from p2pledger.market.features.netting.novation import side_id
-from p2pledger.market.features.settlement.charges import principal_legs
-from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
+from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.rows import LegRow, Settlement, legs_of
+from p2pledger.market.features.settlement.trade.parts import Pieces, trade_of
 from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.successors import agreed_legs
 from p2pledger.primitives.frozen_records import replace

@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.indexes import open_candidates
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history.packed import STATUS_EVENT
 from p2pledger.market.index.layer import Listed

@@ -15,7 +15,7 @@ from p2pledger.market.features.offerings.rows import OfferingRow
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.restrictions.reports import PRIVATE_SALE
 from p2pledger.market.features.restrictions.rows import SaleRow
-from p2pledger.market.features.settlement.fees import hidden_legs
+from p2pledger.market.features.settlement.legs.fees import hidden_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,

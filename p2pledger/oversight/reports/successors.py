@@ -9,9 +9,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.bonus_issues import bonuses_since
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.features.netting.novation import side_id
-from p2pledger.market.features.settlement.charges import principal_legs
-from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.responses.matching import NOVATED
 

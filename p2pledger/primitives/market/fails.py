@@ -1,6 +1,6 @@
 """Operations about trades that are late or settle in pieces: penalties, partial settlement, block allocation.
 
-Rules: ``fails/rules.py``; codes and schemas: docs/reference/operations.md; the manual: docs/market/settlement-fails.md.
+Rules: ``settlement/``; codes and schemas: docs/reference/operations.md; the manual: docs/market/settlement-fails.md.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement import added_charges
+from p2pledger.market.features.settlement.trade import added_charges
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.days.checks import check
 from tests.market.days.day import Charge, Day, Side, Trade, is_determinate

@@ -12,7 +12,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.holdings.flags import AccountFlag, set_account_flag
 from p2pledger.primitives.chain.idempotency import Once, key_digest
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer

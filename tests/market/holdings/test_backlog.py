@@ -8,10 +8,10 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.features.instruments import holder_rules
 from p2pledger.market.features.netting.cycles import CycleRow, Phase
-from p2pledger.market.features.settlement.fails.outages import Outages, Watch
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.legacy.waiting import Waiting
 from p2pledger.market.features.settlement.rows import Settlement, expiry_ms
+from p2pledger.market.features.settlement.timing.outages import Outages, Watch
+from p2pledger.market.features.settlement.upgrades.retry_lists import Waiting
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, Pause, backlog_of, pauses_since
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer

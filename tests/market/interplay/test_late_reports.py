@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.trade_records import TRADE_TABLES, record_number
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction
+from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.published import PublishedValue, published_key
-from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty
-from p2pledger.market.features.settlement.legacy.waiting import Blocked, Waiting
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.market.features.settlement.trade.parts import Pieces
+from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market import fails

@@ -37,12 +37,12 @@ from p2pledger.market.features.payments.rules import Payment, PaymentStatus
 from p2pledger.market.features.repo.rows import DebtRow, RepoRow
 from p2pledger.market.features.restrictions.rows import SaleRow
 from p2pledger.market.features.retention.rows import Bookmark, Sighting, Sweep, sighting_key
-from p2pledger.market.features.settlement.fails.outages import Watch
-from p2pledger.market.features.settlement.fails.parts import PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.market.features.settlement.fails.settings import fail_rules_row
-from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, legs_of, participants_of
+from p2pledger.market.features.settlement.timing.outages import Watch
+from p2pledger.market.features.settlement.timing.settings import fail_rules_row
+from p2pledger.market.features.settlement.trade.parts import PartialConsent, Pieces
 from p2pledger.market.features.validators.staking import WithdrawnStake
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.overview import views

@@ -49,7 +49,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     principal_of,
 )
-from p2pledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.market.features.settlement.settling.forecast import simulate_settlement
 from p2pledger.market.history.report import ChangedRow, changed_rows
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.market.holdings.due import DueItem, DueKind

@@ -36,6 +36,6 @@ def test_the_walk_meets_charges_that_are_paid_owed_and_novated():
 
 @pytest.mark.slow
 def test_a_cycle_that_forgets_the_unpaid_rest_is_found(monkeypatch):
-    monkeypatch.setattr("p2pledger.market.features.settlement.added_charges.owe", lambda *_: None)
+    monkeypatch.setattr("p2pledger.market.features.settlement.trade.added_charges.owe", lambda *_: None)
     with pytest.raises(AssertionError, match="neither paid nor owed"):
         list(map(walk, range(10)))

@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement import settling
 from p2pledger.market.features.settlement.fails import penalties
+from p2pledger.market.features.settlement.settling import movements
+from p2pledger.market.features.settlement.trade.obstacles import LegRefused
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
@@ -67,15 +68,15 @@ def pay_penalties_to_the_market(monkeypatch):
 
 
 def refuse_to_empty_a_holding(monkeypatch):
-    reserve = settling._reserve_legs
+    reserve = movements._reserve_by_deliverer
 
     def reserve_all_but_one(books, block, identifier, legs, operation):
         reserve(books, block, identifier, legs, operation)
         for index, leg in legs.items():
             if not books.holding(leg.asset, leg.giver).free:
-                raise settling.LegRefused(Refused(Reason.INSUFFICIENT_FREE), index, AssetKind.SECURITY)
+                raise LegRefused(Refused(Reason.INSUFFICIENT_FREE), index, AssetKind.SECURITY)
 
-    monkeypatch.setattr(settling, "_reserve_legs", reserve_all_but_one)
+    monkeypatch.setattr(movements, "_reserve_by_deliverer", reserve_all_but_one)
 
 
 def test_the_seed_of_the_planted_bugs_passes_without_them():

@@ -7,8 +7,8 @@ import pytest
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.netting import closing, defaults, guarantees
 from p2pledger.market.features.netting.novation import side_id
-from p2pledger.market.features.settlement import settling
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, leg_key
+from p2pledger.market.features.settlement.settling import finality
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, SetHold
@@ -125,13 +125,13 @@ def test_a_side_that_differs_from_its_trade_is_found(failure, change, monkeypatc
 
 def test_a_side_that_settles_before_its_date_is_found(monkeypatch):
     assert not sell_above_the_cap("default", days_ahead=1)
-    monkeypatch.setattr(settling, "_require_opened", lambda *_: None)
+    monkeypatch.setattr(finality, "require_opened", lambda *_: None)
     with pytest.raises(AssertionError, match="left free"):
         sell_above_the_cap("default", days_ahead=1)
 
 
 def test_a_side_of_a_defaulted_member_that_settles_is_found(monkeypatch):
-    monkeypatch.setattr(defaults, "terminate", lambda *given: settling.settle_instruction(*given[:4], 0))
+    monkeypatch.setattr(defaults, "terminate", lambda *given: finality.settle_instruction(*given[:4], 0))
     with pytest.raises(AssertionError, match=f"{BUYER.hex()[:8]} has 100 of .* more, and no way leads there"):
         sell_above_the_cap("default")
 

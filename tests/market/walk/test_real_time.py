@@ -35,7 +35,7 @@ def _quarantined_sale(episode):
 @pytest.mark.slow
 def test_the_books_notice_a_missing_review(monkeypatch):
     assert play(real_time(_quarantined_sale), [quarantine], 0).tally.worked["requeue_blocked"]
-    monkeypatch.setattr("p2pledger.market.features.settlement.queue.waking.request_pass", lambda *_: None)
+    monkeypatch.setattr("p2pledger.market.features.settlement.settling.waking.request_pass", lambda *_: None)
     monkeypatch.setattr("p2pledger.market.conditions.exemptions.request_urgent_pass", lambda *_: None)
     with pytest.raises(AssertionError, match="waits in a real-time market"):
         play(real_time(_quarantined_sale), [quarantine], 0)

@@ -2,8 +2,7 @@
 
 import pytest
 
-from p2pledger.market.features.settlement import agreement
-from p2pledger.market.features.settlement.entry import rejections
+from p2pledger.market.features.settlement.lifecycle import agreement, rejections
 from p2pledger.market.features.settlement.matching import decision, placing, venue_reports
 from p2pledger.market.rule import Refused
 from p2pledger.market.sweep import next_work_ms

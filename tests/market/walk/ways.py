@@ -61,9 +61,9 @@ from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.escrow.rules import EscrowRow
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.payments.rules import Payment, PaymentStatus, queue_of
+from p2pledger.market.features.settlement.actions.market_claims import LateLeg
 from p2pledger.market.features.settlement.credit.commitments import Position
-from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.market.history.report import ChangedRow
 from p2pledger.market.holdings.buckets import Encumbrance

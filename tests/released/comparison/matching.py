@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import sub_account_of
-from p2pledger.market.features.settlement.entry.rejections import Rejection
+from p2pledger.market.features.settlement.lifecycle.rejections import Rejection
 from p2pledger.market.features.settlement.rows import ALLOCATED, InstructionRow, Settlement
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.chain.versions import Gate

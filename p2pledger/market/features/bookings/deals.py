@@ -8,10 +8,10 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.settlement.former_legs import agreed_legs
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import find_listing, key_of
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.trade.trade_keys import find_listing, key_of
 from p2pledger.market.reading.days import find_calendar
 from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.deferred import dataclass

@@ -21,9 +21,9 @@ from p2pledger.market.features.bookings.rules import (
 from p2pledger.market.features.contracts.indexes import OPEN_CONTRACTS
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.repo.rows import RepoRow, repos_under
-from p2pledger.market.features.settlement.matching.match_index import waiting_between
-from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
+from p2pledger.market.features.settlement.search.match_index import waiting_between
+from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.contracts import AgreeContract

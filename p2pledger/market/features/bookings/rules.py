@@ -20,21 +20,21 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import KEPT_MS, Deal, deals_in, first_legs
 from p2pledger.market.features.bookings.trade_lists import listed_equals
 from p2pledger.market.features.drafts.rules import DraftObserver, DraftRow, DraftStatus
-from p2pledger.market.features.settlement.agreement import is_live
-from p2pledger.market.features.settlement.entry.repeats import side_prefixes
 from p2pledger.market.features.settlement.indexes import own_reference_subject, side_subjects
-from p2pledger.market.features.settlement.matching.match_index import find_counterpart
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    AWAITING_REPORT,
-    figures_of,
-    key_of_legs,
-    with_equal_terms,
-)
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     principal_of,
     require_instruction,
+)
+from p2pledger.market.features.settlement.search.match_index import find_counterpart
+from p2pledger.market.features.settlement.search.repeats import side_prefixes
+from p2pledger.market.features.settlement.trade.parts import is_live
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    AWAITING_REPORT,
+    figures_of,
+    key_of_legs,
+    with_equal_terms,
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused

@@ -13,8 +13,8 @@ from p2pledger.market.features.bookings.rules import is_in_force, require_execut
 from p2pledger.market.features.bookings.views import BOOKINGS_BY_FIRM
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.drafts.views import draft_tasks
-from p2pledger.market.features.settlement.matching.match_index import similar_counterparts
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, distance
+from p2pledger.market.features.settlement.search.match_index import similar_counterparts
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.terms import units_text
 from p2pledger.market.rule import Refused

@@ -15,7 +15,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import KEPT_MS, Deal
-from p2pledger.market.features.settlement.matching.trade_keys import charge
+from p2pledger.market.features.settlement.trade.trade_keys import charge
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK

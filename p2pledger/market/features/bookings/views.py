@@ -12,12 +12,11 @@ from p2pledger.market.features.bookings.deals import first_legs, kept_legs
 from p2pledger.market.features.bookings.rivals import Rivals
 from p2pledger.market.features.bookings.rules import UnpairedBooking, is_in_force
 from p2pledger.market.features.bookings.trade_lists import TradeList
-from p2pledger.market.features.settlement.agreement import is_live
-from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
-from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
-from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
+from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces, is_live
+from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index

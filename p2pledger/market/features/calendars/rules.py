@@ -18,7 +18,7 @@ from p2pledger.market.conditions.calendars import (
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.features.calendars.rows import put_calendar
-from p2pledger.market.features.settlement.fails.outages import watch_changed_calendar
+from p2pledger.market.features.settlement.timing.outages import watch_changed_calendar
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, CloseDay, ReopenDay, SetCalendar

@@ -15,7 +15,7 @@ from p2pledger.market.conditions.close_out_values import Entitlement, funded_inc
 from p2pledger.market.conditions.reorganisations import outturn_since, timed_changes
 from p2pledger.market.conditions.valuation import owed_since
 from p2pledger.market.features.contracts.rows import ContractRow, Owed
-from p2pledger.market.features.settlement.market_claims import note_held_claims
+from p2pledger.market.features.settlement.actions.market_claims import note_held_claims
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX

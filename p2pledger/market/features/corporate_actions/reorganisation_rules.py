@@ -31,7 +31,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
     require_reorganisation,
 )
-from p2pledger.market.features.settlement.fails.outages import resumes_after
+from p2pledger.market.features.settlement.timing.outages import resumes_after
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AssetFlag

@@ -5,7 +5,7 @@
     recorded      each entitlement and the total are known; the issuer pays in, unless it already has
     paying        holder by holder, from the settlement time of the payment date
     paid          the remainder returns to the issuer. The action stays open for 20 business days; trades that
-                  settle late bring market claims even after that (``settlement/market_claims.py``)
+                  settle late bring market claims even after that (``actions/market_claims.py``)
 
 A redemption records no holders (``redemption.py``). A bond can announce its payments automatically (``bonds.py``).
 
@@ -88,7 +88,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rules import (
     signers_of,
     withdraw_reorganisation,
 )
-from p2pledger.market.features.settlement.market_claims import claims_end_ms
+from p2pledger.market.features.settlement.actions.market_claims import claims_end_ms
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AssetFlag, set_asset_flag

@@ -31,7 +31,7 @@ from p2pledger.market.conditions.cross_ledger import (
 from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
 from p2pledger.market.feature import Follower, Stage
-from p2pledger.market.features.settlement.market_claims import note_held_claims
+from p2pledger.market.features.settlement.actions.market_claims import note_held_claims
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag

@@ -63,7 +63,7 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import NO_RATE
-lazy from p2pledger.market.features.settlement.agreement import has_authorised
+lazy from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
 
 INCLUDED_MATCHES: Final = 2
 MAX_MATCHES: Final = 256

@@ -34,7 +34,7 @@ from p2pledger.market.features.exchange.rows import (
     require_book,
     symbol_key,
 )
-from p2pledger.market.features.settlement.agreement import has_authorised
+from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
 from p2pledger.market.holdings import queries
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.stop import current_stop

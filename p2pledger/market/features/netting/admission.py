@@ -35,11 +35,9 @@ from p2pledger.market.features.netting.cycles import (
 from p2pledger.market.features.netting.defaults import close_out, waiting_trade
 from p2pledger.market.features.netting.guarantees import novate_within_caps, renewed
 from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee
-from p2pledger.market.features.settlement.charges import has_split_price
-from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
-from p2pledger.market.features.settlement.former_legs import outturn_assets
-from p2pledger.market.features.settlement.obstacles import LegRefused
+from p2pledger.market.features.settlement.legs.charges import has_split_price
+from p2pledger.market.features.settlement.legs.former_legs import outturn_assets
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     LegRow,
@@ -48,13 +46,12 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling import (
-    as_locked,
-    mark_final,
-    settle_due,
-    settle_instruction,
-    validate_instruction,
-)
+from p2pledger.market.features.settlement.settling.attempts import settle_due
+from p2pledger.market.features.settlement.settling.finality import mark_final, settle_instruction
+from p2pledger.market.features.settlement.settling.locking import as_locked
+from p2pledger.market.features.settlement.settling.validation import validate_instruction
+from p2pledger.market.features.settlement.timing.closures import moved_on
+from p2pledger.market.features.settlement.trade.obstacles import LegRefused
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, postpone
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.netting.closing import settle_or_net
-from p2pledger.market.features.settlement.queue.attempts import retry_queued, settle_in_turn
+from p2pledger.market.features.settlement.settling.in_turn import retry_queued, settle_in_turn
 from p2pledger.market.rule import BlockContext
 
 

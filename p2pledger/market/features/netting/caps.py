@@ -10,12 +10,12 @@ from p2pledger.market.conditions.markets import MarketRow, market_of, member_of
 from p2pledger.market.features.netting.admission import deliver_on_credit, has_room, may_use_credit, try_delivery
 from p2pledger.market.features.netting.cycles import Cycle
 from p2pledger.market.features.netting.novation import PrincipalTrade
-from p2pledger.market.features.settlement.obstacles import OVER_CAP, CapRefused, short_leg_of
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.queue.rows import WaitForRoom
-from p2pledger.market.features.settlement.queue.waking import as_of_pass
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
-from p2pledger.market.features.settlement.settling import attempt_gross
+from p2pledger.market.features.settlement.settling.attempts import attempt_gross
+from p2pledger.market.features.settlement.settling.waking import as_of_pass
+from p2pledger.market.features.settlement.trade.obstacles import OVER_CAP, CapRefused, short_leg_of
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_urgent_pass
 from p2pledger.market.rule import BlockContext, Refused

@@ -7,8 +7,8 @@ from typing import Final
 from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.netting.novation import side_id
-from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import (
     ExecutedBlock,

@@ -40,11 +40,7 @@ from p2pledger.market.features.netting.defaults import advance_default, close_ou
 from p2pledger.market.features.netting.guarantees import renewed
 from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.netting.removal import remove, restore
-from p2pledger.market.features.settlement.added_charges import pay_or_owe_charges
-from p2pledger.market.features.settlement.charges import charges_of, in_settlement_order
-from p2pledger.market.features.settlement.closures import is_postponed, moved_on
-from p2pledger.market.features.settlement.fails.outages import as_of_cut_off, note_delay
-from p2pledger.market.features.settlement.obstacles import CycleRefused
+from p2pledger.market.features.settlement.legs.charges import charges_of, in_settlement_order
 from p2pledger.market.features.settlement.queue.listing import requeue
 from p2pledger.market.features.settlement.rows import (
     NEVER,
@@ -54,7 +50,13 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling import as_locked, fail_after_part, mark_final, settle_due
+from p2pledger.market.features.settlement.settling.attempts import fail_after_part, settle_due
+from p2pledger.market.features.settlement.settling.finality import mark_final
+from p2pledger.market.features.settlement.settling.locking import as_locked
+from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on
+from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, note_delay
+from p2pledger.market.features.settlement.trade.added_charges import pay_or_owe_charges
+from p2pledger.market.features.settlement.trade.obstacles import CycleRefused
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, Postponed, schedule

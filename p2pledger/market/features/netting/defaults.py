@@ -41,7 +41,7 @@ from p2pledger.market.features.netting.guarantees import (
 from p2pledger.market.features.netting.novation import PrincipalTrade, is_among_members
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover
 from p2pledger.market.features.netting.replacement import replacement_cost, value_any_legs
-from p2pledger.market.features.settlement.agreement import terminate
+from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.rows import (
     NEVER,
     InstructionRow,

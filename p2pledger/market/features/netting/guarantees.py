@@ -38,12 +38,10 @@ from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee, novate, side_id
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover, penalties_to_central
 from p2pledger.market.features.netting.replacement import replacement_cost
-from p2pledger.market.features.settlement.added_charges import collect_added_charges
-from p2pledger.market.features.settlement.agreement import end_fail, terminate
-from p2pledger.market.features.settlement.charges import principal_legs
-from p2pledger.market.features.settlement.fails.parts import link_piece
-from p2pledger.market.features.settlement.former_legs import agreed_legs
-from p2pledger.market.features.settlement.market_claims import agreed_parties
+from p2pledger.market.features.settlement.actions.market_claims import agreed_parties
+from p2pledger.market.features.settlement.legs.charges import principal_legs
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
+from p2pledger.market.features.settlement.lifecycle.ending import end_fail, terminate
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -53,7 +51,9 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling import settle_instruction
+from p2pledger.market.features.settlement.settling.finality import settle_instruction
+from p2pledger.market.features.settlement.trade.added_charges import collect_added_charges
+from p2pledger.market.features.settlement.trade.parts import link_piece
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate

@@ -5,7 +5,7 @@ the trade is replaced by one instruction for each account, with the central coun
 are ordinary instructions: each settles, fails and is recycled independently.
 
 Only the principal legs are guaranteed. A charge keeps its payer and payee, and becomes an added charge of its
-trader's side (``settlement/added_charges.py``).
+trader's side (``settlement/trade/added_charges.py``).
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from typing import Final, NamedTuple
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.agreement import close, with_participant
-from p2pledger.market.features.settlement.charges import charges_of, has_split_price, principal_legs
 from p2pledger.market.features.settlement.credit.usage import pass_credit
-from p2pledger.market.features.settlement.fails.parts import pass_consent
-from p2pledger.market.features.settlement.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
+from p2pledger.market.features.settlement.legs.charges import charges_of, has_split_price, principal_legs
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
+from p2pledger.market.features.settlement.lifecycle.ending import close
+from p2pledger.market.features.settlement.lifecycle.participants import with_participant
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -36,6 +36,7 @@ from p2pledger.market.features.settlement.rows import (
     reference_of_side,
     with_due,
 )
+from p2pledger.market.features.settlement.trade.parts import pass_consent
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import require_asset
 from p2pledger.primitives.frozen_records import replace

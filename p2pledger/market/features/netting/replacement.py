@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.close_out_values import Entitlement
 from p2pledger.market.features.netting.cover import Prices
 from p2pledger.market.features.netting.novation import PrincipalTrade
-from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg, former_legs
 from p2pledger.market.features.settlement.rows import LegRow
 from p2pledger.primitives.codec import U64_MAX
 

@@ -21,8 +21,8 @@ from p2pledger.market.features.retention import instructions
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, RetiredRoot, Sighting, Sweep, sighting_key
 from p2pledger.market.features.retention.survey import SURVEY, Survey
 from p2pledger.market.features.retention.views import retirement
-from p2pledger.market.features.settlement.fails.parts import PieceOf
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.trade.parts import PieceOf
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.readers import Visibility
 from p2pledger.market.rule import BlockContext

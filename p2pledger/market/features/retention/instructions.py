@@ -36,14 +36,12 @@ from p2pledger.market.features.netting.cycles import CycleRow, Entry, rank_of
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, side_id
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting, sighting_key
-from p2pledger.market.features.settlement.charges import principal_legs
-from p2pledger.market.features.settlement.entry.rejections import rejection_of
-from p2pledger.market.features.settlement.fails.parts import PieceOf, Pieces, link_piece
+from p2pledger.market.features.settlement.actions.market_claims import LateLeg
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.indexes import derived_identifier, own_reference_subject
-from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.legs.charges import principal_legs
+from p2pledger.market.features.settlement.lifecycle.rejections import rejection_of
 from p2pledger.market.features.settlement.matching.held_reports import forget_held_reports, held_reports
-from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -54,6 +52,8 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     split_identifiers,
 )
+from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces, link_piece
+from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.indexes import is_complete
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate

@@ -29,9 +29,9 @@ from p2pledger.market.features.netting.retention import needs_of_default
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.repo.retention import needs_of_debt
 from p2pledger.market.features.repo.rows import DebtRow
-from p2pledger.market.features.settlement.fails import retention as fails
+from p2pledger.market.features.settlement.actions.market_claims import LateLeg
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.lifecycle import retention as fails
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass

@@ -16,9 +16,8 @@ from p2pledger.market.feature import (
     StatusEvents,
     View,
 )
-from p2pledger.market.features.settlement import indexes, settling
-from p2pledger.market.features.settlement.agreement import expire_instruction
-from p2pledger.market.features.settlement.credit import rules as credit_rules
+from p2pledger.market.features.settlement import indexes
+from p2pledger.market.features.settlement.actions.market_claims import LateLeg, pay_claims
 from p2pledger.market.features.settlement.credit import views as credit_views
 from p2pledger.market.features.settlement.credit.commitments import (
     CommitmentRow,
@@ -28,45 +27,44 @@ from p2pledger.market.features.settlement.credit.commitments import (
 )
 from p2pledger.market.features.settlement.credit.indexes import CREDIT_BY_ASSET, GRANTED
 from p2pledger.market.features.settlement.credit.usage import UseRow
-from p2pledger.market.features.settlement.entry import rules as instruction_rules
-from p2pledger.market.features.settlement.entry.rejections import Rejection, expire_rejection
-from p2pledger.market.features.settlement.entry.unmatched import (
-    time_out_unaffirmed,
-    time_out_unmatched,
-)
-from p2pledger.market.features.settlement.fails import rules as fail_rules
-from p2pledger.market.features.settlement.fails import views as fail_views
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance, check_cover_checks, close_day
 from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
-from p2pledger.market.features.settlement.fails.outages import Outages, Watch
-from p2pledger.market.features.settlement.fails.parts import Allocator, PartialConsent, Pieces
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty
-from p2pledger.market.features.settlement.fails.retention import RETENTIONS
-from p2pledger.market.features.settlement.fails.settings import CategoryRow, FailRulesRow
-from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.invariants import check_settlement
 from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
 from p2pledger.market.features.settlement.legacy.retries import retry_funded
 from p2pledger.market.features.settlement.legacy.reviews import Review, review_fails
 from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
-from p2pledger.market.features.settlement.legacy.waiting import Blocked, Waiting
-from p2pledger.market.features.settlement.market_claims import LateLeg, pay_claims
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg
+from p2pledger.market.features.settlement.lifecycle.expiry import (
+    expire_instruction,
+    time_out_unaffirmed,
+    time_out_unmatched,
+)
+from p2pledger.market.features.settlement.lifecycle.invariants import check_settlement
+from p2pledger.market.features.settlement.lifecycle.rejections import Rejection, expire_rejection
+from p2pledger.market.features.settlement.lifecycle.reorganisation import FOLLOWERS
+from p2pledger.market.features.settlement.lifecycle.retention import RETENTIONS
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
-from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed
 from p2pledger.market.features.settlement.matching.rekeying import place_again, rekey_instructions
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction, MatchingUpgrade
-from p2pledger.market.features.settlement.obstacles import Obstacle
-from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
 from p2pledger.market.features.settlement.queue.serving import serve_queue
-from p2pledger.market.features.settlement.queue.waking import requeue_blocked_page, requeue_page
-from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, receivers_of
+from p2pledger.market.features.settlement.search.match_index import Search
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.settling.invariants import check_queue
+from p2pledger.market.features.settlement.settling.waking import requeue_blocked_page, requeue_page
+from p2pledger.market.features.settlement.timing.outages import Outages, Watch
+from p2pledger.market.features.settlement.timing.settings import CategoryRow, FailRulesRow
+from p2pledger.market.features.settlement.trade.obstacles import Obstacle
+from p2pledger.market.features.settlement.trade.parts import Allocator, PartialConsent, Pieces
+from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction, MatchingUpgrade
+from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
+from p2pledger.market.features.settlement.versions import RULES
 from p2pledger.market.features.settlement.views import breaks, reports
 from p2pledger.market.features.settlement.views import instruction_views as views
+from p2pledger.market.features.settlement.views import penalties as fail_views
 from p2pledger.market.features.settlement.views.affirming import affirmation
 from p2pledger.market.features.settlement.views.answers import SIDES, side_answers
 from p2pledger.market.features.settlement.views.causes import CAUSES
@@ -105,9 +103,9 @@ SETTLEMENT: Final = Feature(
         *(Blocked, Review, Pass, Obstacle, Allocator, *QUEUE_ROWS),
         *(CoverCheck, CutOffBalance, IndebtedCustomer, PastExemption),
     ),
-    rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},
+    rules=RULES,
     # SETTLE, RECYCLE, RETRY_QUEUED and REQUEUE_CAPPED belong to netting,
-    # which passes gross trades on to ``settling.settle_due``.
+    # which passes gross trades on to ``settling/in_turn.py``.
     scheduled_tasks={
         DueKind.INSTRUCTION_EXPIRY: expire_instruction,
         DueKind.FORGET_AFFIRMED: forget_affirmed,

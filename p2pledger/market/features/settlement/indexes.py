@@ -15,7 +15,6 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.parties import SubAccount
-from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -26,6 +25,7 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.trade.parts import PartialConsent
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.asset_indexes import by_asset, without_money

@@ -1,6 +1,6 @@
 """The rows and statuses of a settlement instruction.
 
-See ``agreement.py`` for matching, ``settling.py`` for settlement and ``entry/`` for the operations.
+See ``entry/`` for the operations, ``matching/`` for matching and ``settling/`` for settlement.
 
 As in ISO 20022, an instruction has three separate statuses:
 
@@ -47,7 +47,7 @@ EXPIRY_BUSINESS_DAYS: Final = 20
 REPLACED: Final = (ALLOCATED, NOVATED)
 """The rules of a cancelled instruction whose successors can still settle."""
 MAX_UNMATCHED_DAYS: Final = 90
-"""The number of days for which an instruction waits for agreement (``unmatched.py``)."""
+"""The number of days for which an instruction waits for agreement (``lifecycle/expiry.py``)."""
 REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
 """The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
 CANNOT_TRADE: Final = "one of its accounts cannot trade"
@@ -300,7 +300,7 @@ class InstructionRow(TableRow):
 
     @property
     def deadline_ms(self) -> int:
-        """The last ms before the instruction expires, or times out if it stays unmatched (``unmatched.py``)."""
+        """The last ms before the instruction expires, or times out if it stays unmatched (``lifecycle/expiry.py``)."""
         return self.due_ms - 1 if self.due_kind == DueKind.UNMATCHED_TIMEOUT else self.expires_ms
 
     @property

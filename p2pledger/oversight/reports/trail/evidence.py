@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.exchange.rows import BookRow
-from p2pledger.market.features.settlement.fees import hidden_legs
+from p2pledger.market.features.settlement.legs.fees import hidden_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history.marks import OF_INSTRUCTIONS, is_bookkeeping

@@ -14,7 +14,7 @@ from p2pledger.market.features.drafts.rules import DraftRow, DraftStatus
 from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.offers.rules import OfferRow
-from p2pledger.market.features.settlement.matching.terms import Statement
+from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.history.report import changed_rows
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction

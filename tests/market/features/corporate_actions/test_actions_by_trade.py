@@ -6,7 +6,7 @@ its end, and compares the holdings with amounts that ``received`` computes witho
 
 import pytest
 
-from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg
 from p2pledger.market.holdings.buckets import Encumbrance
 from tests.market.features.corporate_actions.open_trades import (
     OBJECTS,

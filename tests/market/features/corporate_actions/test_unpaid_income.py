@@ -11,7 +11,7 @@ from p2pledger.market.conditions import corporate_actions
 from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, OpenAction
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.features.obligations import collection
-from p2pledger.market.features.settlement import market_claims
+from p2pledger.market.features.settlement.actions import market_claims
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import exposures

@@ -8,8 +8,8 @@ from p2pledger.market.conditions import corporate_actions
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.faults import views
 from p2pledger.market.features.governance import progress
-from p2pledger.market.features.settlement.fails.outages import Outages
 from p2pledger.market.features.settlement.rows import Settlement
+from p2pledger.market.features.settlement.timing.outages import Outages
 from p2pledger.market.holdings.due import DueKind, Parked, ParkedFor
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.agreement import IN_DEFAULT
+from p2pledger.market.features.settlement.lifecycle.participants import IN_DEFAULT
 from p2pledger.market.features.settlement.rows import Processing
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation

@@ -3,7 +3,7 @@
 from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.catalogue import CATALOGUE, FEATURES
 from p2pledger.market.conditions.retired import Horizon
-from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.trade.parts import Pieces
 
 STANDING = {
     "accounts": "Account Asset Holding Lock Register FinalityRow KeyNamesRow MarkerRow FormerKeysRow",

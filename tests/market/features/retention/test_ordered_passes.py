@@ -11,8 +11,8 @@ from p2pledger.market import sweep
 from p2pledger.market.conditions.retired import Cancellation, RetiredIds, is_retired, remember
 from p2pledger.market.features.indexes import maintenance
 from p2pledger.market.features.retention.rows import Sighting
-from p2pledger.market.features.settlement.fails.parts import PieceOf
 from p2pledger.market.features.settlement.rows import InstructionRow, Moment
+from p2pledger.market.features.settlement.trade.parts import PieceOf
 from p2pledger.market.reading.indexes import IndexProgress
 from tests.market.features.retention.swept_market import enter, market, remaining, write
 from tests.market.market_world import DAY_MS

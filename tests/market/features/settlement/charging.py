@@ -2,8 +2,8 @@
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.added_charges import add_charges
 from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.features.settlement.trade.added_charges import add_charges
 from tests.market.features.settlement.fails import BOB
 from tests.market.market_world import CASH, account
 

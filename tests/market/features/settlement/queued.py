@@ -1,7 +1,7 @@
 """Builds markets whose trades wait in the settlement queue."""
 
-from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.rows import Settlement
+from p2pledger.market.features.settlement.settling.invariants import check_queue
 from tests.market.features.settlement.fails import agreed, run
 from tests.market.market_world import founded
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, state

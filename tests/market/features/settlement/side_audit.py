@@ -1,10 +1,10 @@
 """Checks the rows of sides against each other."""
 
 from p2pledger.market.catalogue import check_invariants
-from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.matching.match_index import keys_of
-from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow
+from p2pledger.market.features.settlement.search.match_index import keys_of
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.overview.views import view
 from tests.market.features.parties.customers import BOB, BROKER
 from tests.market.features.settlement.sides import (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.market.features.settlement.charges import has_split_price, label_charges, legs_to_fund
+from p2pledger.market.features.settlement.legs.charges import has_split_price, label_charges, legs_to_fund
 from p2pledger.market.features.settlement.rows import LegRow
 from tests.market.features.settlement.further_accounts import further_account
 from tests.market.market_world import BOND, CASH, OTHER_CASH, account, founded, opened

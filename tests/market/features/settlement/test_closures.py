@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, ClosedDay, calendar_key
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.settlement.rows import IsoReason, Matched, Processing, Settlement
-from p2pledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.market.features.settlement.settling.forecast import simulate_settlement
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.reasons import Reason

@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.features.settlement.rows import Settlement, legs_of
-from p2pledger.market.features.settlement.settling import validate_instruction
+from p2pledger.market.features.settlement.settling.validation import validate_instruction
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.primitives.market.instructions import Instruct, SetHold
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission

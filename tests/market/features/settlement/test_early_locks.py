@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.market.features.settlement import early_locks
-from p2pledger.market.features.settlement.settling import LockInstructionRule
+from p2pledger.market.features.settlement.settling import early_locks
+from p2pledger.market.features.settlement.settling.rules import LockInstructionRule
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.fails import SetPriority
 from p2pledger.primitives.market.instructions import Affirm, LockInstruction, SetHold

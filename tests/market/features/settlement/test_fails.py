@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.market.conditions.holders import holder_count
-from p2pledger.market.features.settlement.fails.parts import SplittableTrade
 from p2pledger.market.features.settlement.rows import IsoReason, LegRow, Processing, Settlement, legs_of
+from p2pledger.market.features.settlement.trade.parts import SplittableTrade
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay

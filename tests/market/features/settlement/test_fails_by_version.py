@@ -4,11 +4,11 @@ import pytest
 
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.published import name_digest
-from p2pledger.market.features.settlement.fails.outages import watch_due_ms
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.market.features.settlement.fails.retention import needs_of_penalty
 from p2pledger.market.features.settlement.legacy.reviews import Review
 from p2pledger.market.features.settlement.legacy.waiting import MAX_SAMPLED
+from p2pledger.market.features.settlement.lifecycle.retention import needs_of_penalty
+from p2pledger.market.features.settlement.timing.outages import watch_due_ms
 from p2pledger.market.holdings.backlog import backlog_of, note_backdated
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instruments import Describe, Nature

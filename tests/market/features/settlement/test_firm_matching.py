@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement.entry.rejections import Rejection
-from p2pledger.market.features.settlement.matching.trade_keys import KeyedInstruction
+from p2pledger.market.features.settlement.lifecycle.rejections import Rejection
 from p2pledger.market.features.settlement.rows import REPEATS_TRADE, InstructionRow, legs_of
+from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.market.features.settlement.views.own_references import has_retired_side
 from p2pledger.primitives.chain.transactions import Issue, decode_operation
 from p2pledger.primitives.market.actions import ActionKind

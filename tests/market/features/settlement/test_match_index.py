@@ -5,8 +5,8 @@ import random
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.features.settlement.matching.match_index import MARKER, Search
 from p2pledger.market.features.settlement.rows import IsoReason, Matched, legs_of
+from p2pledger.market.features.settlement.search.match_index import MARKER, Search
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.views import InstructionReasons

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.rows import IsoReason, Matched, participants_of
+from p2pledger.market.features.settlement.search.terms import MATCHING_FIELDS, Statement
 from p2pledger.primitives.market.instructions import Cancel, Instruct, SetHold
 from tests.market.market_world import (
     BASE_CASH,

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.settlement.fails.parts import Pieces
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.obstacles import Obstacle, ObstacleKind, obstacle_of
+from p2pledger.market.features.settlement.trade.obstacles import Obstacle, ObstacleKind, obstacle_of
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SetPriority, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, SetHold

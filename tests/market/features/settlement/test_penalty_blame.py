@@ -6,10 +6,11 @@ from itertools import permutations
 import pytest
 
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.fails.outages import Watch
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.legacy.waiting import MAX_SAMPLED, Waiting
+from p2pledger.market.features.settlement.legacy.waiting import MAX_SAMPLED
 from p2pledger.market.features.settlement.rows import IsoReason, Settlement, expiry_ms
+from p2pledger.market.features.settlement.timing.outages import Watch
+from p2pledger.market.features.settlement.upgrades.retry_lists import Waiting
 from p2pledger.market.features.settlement.views.reports import exposure
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.reading.access import Reading

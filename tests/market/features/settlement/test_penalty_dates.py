@@ -216,7 +216,7 @@ def test_a_past_holiday_that_leaves_the_calendar_costs_a_late_side_nothing():
 
 
 def test_an_outage_that_is_no_longer_recorded_costs_a_late_side_nothing(monkeypatch):
-    monkeypatch.setattr("p2pledger.market.features.settlement.fails.outages._MAX_OUTAGES", 1)
+    monkeypatch.setattr("p2pledger.market.features.settlement.timing.outages._MAX_OUTAGES", 1)
     world = market()
     for day in (0, 2):
         run(world, at(TODAY + day, 9))

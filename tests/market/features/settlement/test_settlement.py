@@ -19,7 +19,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
-from p2pledger.market.features.settlement.settling import simulate_settlement
+from p2pledger.market.features.settlement.settling.forecast import simulate_settlement
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Transfer

@@ -9,13 +9,13 @@ import pytest
 from p2pledger import core
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.settlement.entry.rejections import Rejection
-from p2pledger.market.features.settlement.legacy import earlier_trades
+from p2pledger.market.features.settlement.legacy import former_keys
+from p2pledger.market.features.settlement.lifecycle.rejections import Rejection
 from p2pledger.market.features.settlement.matching import rekeying
 from p2pledger.market.features.settlement.matching.placing import MAX_BARRED
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES, KeyedInstruction
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, KeyedInstruction
 from p2pledger.market.reading.access import NoView
 from p2pledger.market.rule import WorkMeter
 from p2pledger.primitives.chain.transactions import Issue, Transfer
@@ -615,7 +615,7 @@ def test_a_venue_does_not_repeat_a_pair_in_the_block_that_registers_its_account(
 
 
 def test_a_side_with_too_many_former_keys_is_refused_until_the_pass_ends(monkeypatch):
-    monkeypatch.setattr(earlier_trades, "MAX_FORMER_STEPS", 1)
+    monkeypatch.setattr(former_keys, "MAX_FORMER_STEPS", 1)
     world, desk = with_unregistered_account(rules_version=8)
     world.do(by_venue(sale(seller=desk, reference="T")), "sse")
     assert in_one_block(world, registration(desk), sale(reference="T")) == ["ok", "not_permitted"]
@@ -624,7 +624,7 @@ def test_a_side_with_too_many_former_keys_is_refused_until_the_pass_ends(monkeyp
 
 
 def test_the_registration_of_an_unused_account_causes_no_search(monkeypatch):
-    monkeypatch.setattr(earlier_trades, "MAX_FORMER_STEPS", 0)
+    monkeypatch.setattr(former_keys, "MAX_FORMER_STEPS", 0)
     world, desk = with_unregistered_account()
     assert in_one_block(world, sale(reference="T"), registration(desk), purchase(reference="T")) == ["ok"] * 3
     assert bought(world) == 7

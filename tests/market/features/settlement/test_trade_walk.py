@@ -20,10 +20,7 @@ import pytest
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.features.offers.rules import OfferRow
-from p2pledger.market.features.settlement.matching.match_index import keys_of
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.queue.invariants import check_queue
 from p2pledger.market.features.settlement.queue.rows import QueueTurn
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -33,6 +30,9 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     participants_of,
 )
+from p2pledger.market.features.settlement.search.match_index import keys_of
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.settling.invariants import check_queue
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.holdings.pacing import pass_of

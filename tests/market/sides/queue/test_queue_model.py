@@ -8,7 +8,8 @@ import pytest
 import trio
 
 from p2pledger.market.features.settlement.fails import corrections, late_matching, penalties
-from p2pledger.market.features.settlement.queue import attempts, listing
+from p2pledger.market.features.settlement.queue import listing
+from p2pledger.market.features.settlement.settling import in_turn
 from tests.market.sides.books import step
 from tests.market.sides.comparison import FindingError
 from tests.market.sides.model import Terms
@@ -44,7 +45,7 @@ FAULTS = {
     "priority is ignored": (listing, "rank_in", lambda right, *each: b"\1" + right(*each)[1:]),
     "settlement date is ignored": (listing, "seniority", lambda right, *each: bytes(4) + right(*each)[4:]),
     "time of entry is ignored": (listing, "seniority", lambda right, key, row: right(key, row)[:4] + bytes(8) + key),
-    "gridlock stays": (attempts, "resolve_gridlock", lambda *_: 0),
+    "gridlock stays": (in_turn, "resolve_gridlock", lambda *_: 0),
     "price is 0.1% high": (penalties, "with_amount", lambda right, row, price: right(row, price * Fraction("1.001"))),
     "the last attempt decides": (penalties, "checked_holdings", lambda *_: []),
     "late matching is free": (late_matching, "add_late_penalty", lambda *_: None),

@@ -25,11 +25,11 @@ from p2pledger.market.features.netting.admission import may_use_credit, settle_a
 from p2pledger.market.features.netting.cycles import Cycle
 from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.outages import is_lost
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, participants_of
-from p2pledger.market.features.settlement.settling import attempt_gross
+from p2pledger.market.features.settlement.settling.attempts import attempt_gross
+from p2pledger.market.features.settlement.timing.outages import is_lost
+from p2pledger.market.features.settlement.timing.settings import fail_rules_of
 from p2pledger.market.holdings.due import Due, DueItem, DueKind
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.rule import BlockContext

@@ -25,8 +25,8 @@ from p2pledger.market.features.contracts.terms import calendar_of, named_assets
 from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.restrictions.rows import SaleRow
-from p2pledger.market.features.settlement.former_legs import FormerLeg
-from p2pledger.market.features.settlement.market_claims import LateLeg
+from p2pledger.market.features.settlement.actions.market_claims import LateLeg
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag

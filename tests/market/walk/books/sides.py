@@ -18,11 +18,11 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Reorganised
-from p2pledger.market.features.settlement.agreement import has_authorised
-from p2pledger.market.features.settlement.entry.rejections import Rejection
-from p2pledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.market.features.settlement.former_legs import FormerLeg
+from p2pledger.market.features.settlement.legs.former_legs import FormerLeg
+from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
+from p2pledger.market.features.settlement.lifecycle.rejections import Rejection
 from p2pledger.market.features.settlement.rows import LINK_REFUSED, MATCH_REFUSED, InstructionRow, LegRow, Processing
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.names import AssetKind

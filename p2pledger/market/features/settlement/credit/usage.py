@@ -27,8 +27,8 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.limits import KINDS, LimitRow, leg_limit_key, limits_over, require_within
-from p2pledger.market.features.settlement.charges import legs_to_fund, paid_from_proceeds
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
+from p2pledger.market.features.settlement.legs.charges import legs_to_fund, paid_from_proceeds
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,

@@ -1,10 +1,11 @@
-"""How an instruction enters the ledger, and how its participants change it before its lock.
+"""The operations that enter an instruction, and that change it before its lock.
 
-rules.py       the operations
-legs.py        checks and stores the legs, and accepts the instruction with its last one
-dates.py       when an instruction may enter late
-repeats.py     recognises a side that comes again under another salt
-holds.py       sets, releases and passes holds
-rejections.py  sides that the other firm has rejected
-unmatched.py   limits the wait for agreement
+instructing.py  *instruct* and *add_legs*
+legs.py         checks and stores the legs, and accepts the instruction with its last one
+dates.py        the day on which an instruction settles, and when it may enter late
+affirming.py    *affirm* and *authorise_venue*
+correcting.py   *correct_instruction*
+holding.py      *set_hold*
+cancelling.py   *cancel*
+allocating.py   *allocate_block*
 """

@@ -5,8 +5,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.retired import horizon_day, require_in_window
-from p2pledger.market.features.settlement.matching.late_sides import first_missed, require_present_units
-from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
+from p2pledger.market.features.settlement.actions.late_sides import first_missed, require_present_units
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     day_refused,
@@ -15,6 +14,7 @@ from p2pledger.market.features.settlement.rows import (
     principal_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate

@@ -13,21 +13,18 @@ from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.restrictions import require_deliverable
 from p2pledger.market.conditions.venues import require_on
-from p2pledger.market.features.settlement.agreement import (
-    IN_DEFAULT,
-    has_authorised,
-    match_if_all_agree,
-    names_defaulter,
-    terminate,
-    with_participant,
-)
-from p2pledger.market.features.settlement.closures import moved_on
+from p2pledger.market.features.settlement.actions.late_sides import may_match_late, require_present_units
 from p2pledger.market.features.settlement.legacy import placing as legacy_placing
 from p2pledger.market.features.settlement.legacy.account_matching import match_by_account
-from p2pledger.market.features.settlement.matching.firms import write_labels
-from p2pledger.market.features.settlement.matching.late_sides import may_match_late, require_present_units
+from p2pledger.market.features.settlement.lifecycle.agreement import match_if_all_agree
+from p2pledger.market.features.settlement.lifecycle.ending import terminate
+from p2pledger.market.features.settlement.lifecycle.participants import (
+    IN_DEFAULT,
+    has_authorised,
+    names_defaulter,
+    with_participant,
+)
 from p2pledger.market.features.settlement.matching.placing import place_instruction
-from p2pledger.market.features.settlement.matching.trade_keys import subject_of
 from p2pledger.market.features.settlement.matching.venue_reports import place_report, without_authority
 from p2pledger.market.features.settlement.rows import (
     NEVER,
@@ -41,6 +38,9 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     settlement_day,
 )
+from p2pledger.market.features.settlement.search.firms import write_labels
+from p2pledger.market.features.settlement.timing.closures import moved_on
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate

@@ -1,1 +1,11 @@
-"""Late trades: partial settlement, allocation of block trades, penalties and their collection."""
+"""Penalties for trades that settle or match late.
+
+penalty_rows.py   penalties, mandates and debts
+penalties.py      notes a penalty at each fail, and assesses it after the cut-off
+blame.py          who pays if several sides are short
+late_matching.py  who pays for a late match
+pricing.py        the reference price and the amount
+corrections.py    restates penalties after a corrected price
+collection.py     collects them by direct debit
+rules.py          the operations that set rates and mandates
+"""

@@ -21,11 +21,11 @@ from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import Payable, unreserved
 from p2pledger.market.conditions.reorganisations import timed_changes
-from p2pledger.market.features.settlement.fails.outages import Watch, after_backlog, watch_cut_off
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, deliveries_of
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.features.settlement.timing.outages import Watch, after_backlog, watch_cut_off
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.flags import AssetFlag, asset_flags

@@ -17,10 +17,10 @@ from p2pledger.market.features.settlement.fails.collection import (
     debts_of,
     present_to_broker,
 )
-from p2pledger.market.features.settlement.fails.outages import watch_earlier_markets
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
 from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
 from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.timing.outages import watch_earlier_markets
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.pacing import advance_pass, pass_of, request_pass
 from p2pledger.market.rule import BlockContext

@@ -11,12 +11,12 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
-from p2pledger.market.features.settlement.fails.outages import first_watched_day
 from p2pledger.market.features.settlement.fails.penalties import add_late_penalty, penalties_for
 from p2pledger.market.features.settlement.fails.penalty_rows import PenaltyStatus
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of, fail_rules_row
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.timing.outages import first_watched_day
+from p2pledger.market.features.settlement.timing.settings import fail_rules_of, fail_rules_row
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate

@@ -29,22 +29,13 @@ from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.conditions.order_effects import rows_over
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.charges import legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.credit.usage import commitments_of, committed_to
-from p2pledger.market.features.settlement.description import opposing_parties
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_holdings, follow_balance, take_checks
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
-from p2pledger.market.features.settlement.fails.outages import (
-    is_lost,
-    start_watch,
-    watch_due_ms,
-    with_another_day,
-)
-from p2pledger.market.features.settlement.fails.parts import Allocator
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
 from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
-from p2pledger.market.features.settlement.fails.settings import daily_rate, fail_rules_of, open_day
-from p2pledger.market.features.settlement.obstacles import Obstacle, ObstacleKind, owners_of, removal_of
+from p2pledger.market.features.settlement.legs.charges import legs_to_fund, principal_legs
+from p2pledger.market.features.settlement.legs.description import opposing_parties
 from p2pledger.market.features.settlement.queue.listing import deliveries_of, wait_for_rule
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, queued_trade
 from p2pledger.market.features.settlement.rows import (
@@ -56,6 +47,10 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     put_instruction,
 )
+from p2pledger.market.features.settlement.timing.outages import is_lost, start_watch, watch_due_ms, with_another_day
+from p2pledger.market.features.settlement.timing.settings import daily_rate, fail_rules_of, open_day
+from p2pledger.market.features.settlement.trade.obstacles import Obstacle, ObstacleKind, owners_of, removal_of
+from p2pledger.market.features.settlement.trade.parts import Allocator
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.pacing import SLOT_MS, free_slot_ms

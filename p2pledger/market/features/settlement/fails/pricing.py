@@ -16,8 +16,8 @@ from p2pledger.market.conditions.reorganisations import Involved
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of
 from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.timing.settings import fail_rules_of
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.versions import Gate

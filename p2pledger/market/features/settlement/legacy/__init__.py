@@ -7,7 +7,7 @@ account_matching.py  matching by account, before version 8
 placing.py           the matching rule of version 8
 linking.py           links a side to its trade, in version 8
 joining.py           joins two halves, before version 9
-earlier_trades.py    finds the trades that have no trade key yet
+former_keys.py       finds the trades of a newly registered account, in version 8
 waiting.py           the lists of failing trades in versions 5 to 7
 retries.py           their retries when units arrive
 reviews.py           their passes, in version 7

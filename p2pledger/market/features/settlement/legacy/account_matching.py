@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.agreement import statement_of, wait_for_counterpart
 from p2pledger.market.features.settlement.legacy import unordered_index
 from p2pledger.market.features.settlement.legacy.joining import join
-from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.lifecycle.waiting import wait_for_counterpart
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.upgrades.unordered_index import nearest
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
@@ -27,5 +29,5 @@ def match_by_account(books: Books, block: BlockContext, identifier: bytes, row: 
     if is_ordered:
         neighbour = match_index.nearest(books, statement, ends_at_large=block.has(Gate.SIMPLE_DEALINGS))
     else:
-        neighbour = unordered_index.nearest(books, statement)
+        neighbour = nearest(books, statement)
     wait_for_counterpart(books, block, identifier, row, neighbour)

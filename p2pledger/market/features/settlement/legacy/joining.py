@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
-from p2pledger.market.features.settlement.matching.firms import (
+from p2pledger.market.features.settlement.lifecycle.agreement import is_seller, merge_pair
+from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.search.firms import (
     firms_of,
     legs_by_firm,
     require_same_limit,
     require_same_membership,
     restate,
 )
-from p2pledger.market.features.settlement.matching.terms import sorted_numbers
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.search.terms import sorted_numbers
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 

@@ -6,23 +6,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.agreement import is_live
-from p2pledger.market.features.settlement.entry.holds import pass_holds
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.lifecycle.holds import pass_holds
 from p2pledger.market.features.settlement.matching.comparing import is_between_firms, states_all_deliveries
-from p2pledger.market.features.settlement.matching.firms import restate
 from p2pledger.market.features.settlement.matching.linking import pass_consents, put_conflicting, with_affirmation
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    BOTH_FIRMS,
-    KeyedInstruction,
-    TradeKey,
-    charge,
-    find_listing,
-    list_side,
-    list_trade,
-    listed,
-    unbooked_firms,
-)
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
     InstructionRow,
@@ -34,6 +20,20 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     with_due,
 )
+from p2pledger.market.features.settlement.search.firms import restate
+from p2pledger.market.features.settlement.trade.parts import is_live
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    BOTH_FIRMS,
+    KeyedInstruction,
+    TradeKey,
+    charge,
+    find_listing,
+    list_side,
+    list_trade,
+    listed,
+    unbooked_firms,
+)
+from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK

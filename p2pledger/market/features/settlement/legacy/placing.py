@@ -3,34 +3,19 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.agreement import (
-    require_able_to_trade,
-    statement_of,
-    stop_waiting,
-    terminate,
-    wait_for_counterpart,
-)
-from p2pledger.market.features.settlement.entry.rejections import can_be_resent, reject, reopen
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
+from p2pledger.market.features.settlement.legacy.former_keys import list_from_former_keys
 from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.legacy.linking import (
     attach_to_trade,
     attach_without_refusal,
     is_on_party_trade,
 )
-from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.firms import with_firms
+from p2pledger.market.features.settlement.lifecycle.ending import terminate
+from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent, reject, reopen
+from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting, wait_for_counterpart
 from p2pledger.market.features.settlement.matching.linking import sides_with
 from p2pledger.market.features.settlement.matching.placing import MAX_BARRED, with_own_affirmations
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    MAX_CANDIDATES,
-    SIDE,
-    KeyedInstruction,
-    charge,
-    key_of,
-    list_side,
-)
 from p2pledger.market.features.settlement.matching.venue_reports import accept_report
 from p2pledger.market.features.settlement.rows import (
     REPEATS_TRADE,
@@ -39,6 +24,18 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     Processing,
     require_instruction,
+)
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.firms import with_firms
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    MAX_CANDIDATES,
+    SIDE,
+    KeyedInstruction,
+    charge,
+    key_of,
+    list_side,
 )
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath

@@ -15,15 +15,8 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import may_allow_parts, smallest_part
 from p2pledger.market.features.settlement.fails.penalties import note_fail
-from p2pledger.market.features.settlement.fails.settings import open_day
-from p2pledger.market.features.settlement.legacy.waiting import has_parts_left, list_for_retry
-from p2pledger.market.features.settlement.obstacles import (
-    iso_reason_of,
-    short_leg_of,
-    unfunded_leg_of,
-)
+from p2pledger.market.features.settlement.legacy.waiting import list_for_retry
 from p2pledger.market.features.settlement.queue.listing import (
     MAX_HOLDINGS,
     clear_entries,
@@ -38,6 +31,10 @@ from p2pledger.market.features.settlement.queue.listing import (
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.queue.turns import after_cycle_ms
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
+from p2pledger.market.features.settlement.timing.settings import open_day
+from p2pledger.market.features.settlement.trade.obstacles import iso_reason_of, short_leg_of, unfunded_leg_of
+from p2pledger.market.features.settlement.trade.parts import may_allow_parts, smallest_part
+from p2pledger.market.features.settlement.upgrades.retry_lists import has_parts_left
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.rule import BlockContext, Refused, require_asset

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.legacy import unordered_index
-from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.upgrades.unordered_index import strike
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
@@ -30,7 +30,7 @@ def reindex_unmatched(books: Books, block: BlockContext, reference: bytes) -> in
         return 1
     identifier, statement = first[0][32:], first[1]
     row = require_instruction(books, identifier)
-    unordered_index.strike(books, identifier, statement)
+    strike(books, identifier, statement)
     if not try_to_join(
         books, block, identifier, row, lambda: match_index.take_counterpart(books, block, identifier, statement)
     ):

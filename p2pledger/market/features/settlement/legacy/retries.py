@@ -8,17 +8,11 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.legacy.queueing import may_settle_gross
-from p2pledger.market.features.settlement.legacy.waiting import (
-    MAX_SAMPLED,
-    Waiting,
-    holding_id,
-    keep_waiting,
-    queue_heads,
-    wait_for_units,
-)
-from p2pledger.market.features.settlement.obstacles import short_leg_of
+from p2pledger.market.features.settlement.legacy.waiting import MAX_SAMPLED, keep_waiting, queue_heads, wait_for_units
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, put_instruction, with_due
-from p2pledger.market.features.settlement.settling import settle_instruction
+from p2pledger.market.features.settlement.settling.finality import settle_instruction
+from p2pledger.market.features.settlement.trade.obstacles import short_leg_of
+from p2pledger.market.features.settlement.upgrades.retry_lists import Waiting, holding_id
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.market.rule import BlockContext, Refused

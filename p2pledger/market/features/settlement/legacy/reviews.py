@@ -19,15 +19,10 @@ from typing import ClassVar, Final
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.legacy.waiting import (
-    Blocked,
-    Waiting,
-    check_heads,
-    queue_heads,
-    schedule_funded,
-)
-from p2pledger.market.features.settlement.real_time import retry_in_real_time
+from p2pledger.market.features.settlement.legacy.waiting import check_heads, queue_heads, schedule_funded
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.timing.real_time import retry_in_real_time
+from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate

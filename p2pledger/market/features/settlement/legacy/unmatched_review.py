@@ -15,7 +15,7 @@ from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, schedu
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
-lazy from p2pledger.market.features.settlement.entry.unmatched import timeout_ms, with_expiry
+lazy from p2pledger.market.features.settlement.lifecycle.expiry import timeout_ms, with_expiry
 
 PAGE_TASKS: Final = 256
 

@@ -8,10 +8,8 @@ matches, so that both sides learn which field differs.
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.matching.terms import (
-    MATCHING_FIELDS,
+from p2pledger.market.features.settlement.search.terms import (
     MAX_COUNTERPARTS,
-    MAX_NEIGHBOURS,
     Statement,
 )
 
@@ -31,31 +29,10 @@ def find(books: Books, mine: Statement) -> bytes | None:
     return None if best is None else best[2]
 
 
-def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
-    """Return the counterparty's waiting instruction that agrees in most fields, with an ISO reason; None if none waits.
-
-    The reason is that of the first field that differs.
-    """
-    best: tuple[int, bytes, str] | None = None
-    for looked_at, (key, other) in enumerate(books.rows(Statement, mine.parties_digest(reverse=True))):
-        if looked_at == MAX_NEIGHBOURS:
-            break
-        differing = [field for field in MATCHING_FIELDS if not mine.agrees(other, field.name)]
-        if differing and (best is None or len(differing) < best[0]):
-            best = len(differing), key[32:], differing[0].iso_reason
-    return None if best is None else best[1:]
-
-
 def wait(books: Books, identifier: bytes, mine: Statement) -> None:
     """Add an unmatched instruction to MATCHING, where its counterpart will look for it."""
     for digest in mine.digests():
         books.put(Statement, digest + identifier, mine)
-
-
-def strike(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Remove an instruction from MATCHING, because it is matched or cancelled."""
-    for digest in mine.digests():
-        books.put(Statement, digest + identifier, None)
 
 
 def strike_counterpart(books: Books, identifier: bytes, mine: Statement) -> None:

@@ -19,68 +19,32 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice, takewhile
-from typing import ClassVar, Final
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import Pieces, require_consent, trade_of
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
-from p2pledger.market.features.settlement.matching.trade_keys import MatchingUpgrade
-from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.timing.settings import next_attempt_ms, open_day
+from p2pledger.market.features.settlement.trade.parts import require_consent, trade_of
+from p2pledger.market.features.settlement.upgrades.retry_lists import (
+    Blocked,
+    Waiting,
+    add_waiting,
+    has_parts_left,
+    waits_until_ms,
+)
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import object_id
 
 MAX_SAMPLED: Final = 16
-_LAST_CHECK_MS: Final = 60_000
-_MAX_PARTS: Final = 16
-"""Before rules version 9, an instruction with so many parts waits for its full amount."""
-
-
-@dataclass(frozen=True, slots=True)
-class Waiting(PartRow):
-    """A failing instruction that waits until a holding has enough free units.
-
-    The key is the ``holding_id``, ``until_ms`` (8 bytes), ``needed`` (8 bytes) and ``instruction``.
-    """
-
-    table: ClassVar[Table] = Table.FAILS
-    kind: ClassVar[int] = 8
-
-    instruction: bytes
-    asset: bytes
-    account: bytes
-    needed: int
-    until_ms: int
-
-    def is_funded(self, books: Books, block: BlockContext) -> bool:
-        return unreserved(books, block, self.account, self.asset) >= self.needed
-
-
-@dataclass(frozen=True, slots=True)
-class Blocked(PartRow):
-    """An instruction of a real-time market that may become able to settle without new units, keyed by its id."""
-
-    table: ClassVar[Table] = Table.FAILS
-    kind: ClassVar[int] = 226
-
-
-def has_parts_left(books: Books, identifier: bytes) -> bool:
-    return (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts < _MAX_PARTS
-
-
-def holding_id(asset: bytes, account: bytes) -> bytes:
-    return object_id(Settle.code, account, asset)
 
 
 def queue_heads(books: Books, holding: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, Waiting]]:
@@ -106,7 +70,7 @@ def list_for_retry(
 
 def wait_for_units(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int) -> None:
     """List an instruction under the holding that was short."""
-    if (until_ms := _waits_until_ms(books, block, row)) is None:
+    if (until_ms := waits_until_ms(books, block, row)) is None:
         return
     legs = legs_of(books, identifier)
     deliverer, asset = legs[short_leg].giver, legs[short_leg].asset
@@ -117,7 +81,7 @@ def wait_for_units(books: Books, block: BlockContext, identifier: bytes, row: In
         needed = min(needed, 2 * free + 1)  # Doubling bounds the retries that end below a minimum quantity.
     # A retry needs new units, so retries cannot loop.
     if (needed := max(needed, free + 1)) <= U64_MAX:
-        _add(books, block, Waiting(identifier, asset, deliverer, needed, until_ms))
+        add_waiting(books, block, Waiting(identifier, asset, deliverer, needed, until_ms))
 
 
 def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
@@ -131,41 +95,14 @@ def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg
     books.put(Blocked, Blocked.key(identifier), Blocked())
 
 
-def forget_blocked(books: Books, identifier: bytes) -> None:
-    if books.row(Blocked, Blocked.key(identifier)) is not None:
-        books.put(Blocked, Blocked.key(identifier), None)
-
-
-def retry_released(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Have a failing instruction retried in the next block, because a hold on it was released."""
-    if block.has(Gate.SETTLEMENT_QUEUE) and not _has_failed_before_queue(books, identifier, row):
-        return
-    if (until_ms := _waits_until_ms(books, block, row)) is not None:
-        leg = legs_of(books, identifier)[0]
-        _add(books, block, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
-
-
-def _has_failed_before_queue(books: Books, identifier: bytes, row: InstructionRow) -> bool:
-    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
-    return row.entry.height < upgrade.height and queued_trade(books, identifier) is None
-
-
 def keep_waiting(books: Books, block: BlockContext, waiting: Waiting) -> None:
     """Put an instruction back on its waiting list if a calendar change has moved that day's cut-off to a later time."""
     row = books.row(InstructionRow, waiting.instruction)
-    until_ms = _waits_until_ms(books, block, row) if row is not None and row.is_open else None
+    until_ms = waits_until_ms(books, block, row) if row is not None and row.is_open else None
     if row is not None and until_ms is not None and until_ms > waiting.until_ms:
         calendar = require_calendar(books, row.calendar)
         if calendar.day_of(until_ms) == calendar.day_of(waiting.until_ms):
-            _add(books, block, replace(waiting, until_ms=until_ms))
-
-
-def _waits_until_ms(books: Books, block: BlockContext, row: InstructionRow) -> int | None:
-    calendar = require_calendar(books, row.calendar)
-    if not block.has(Gate.RETRY_WHEN_FUNDED) or not (calendar.real_time or fail_rules_of(books, row.calendar)):
-        return None
-    day = open_day(calendar, block.time_ms)
-    return None if day is None else calendar.cut_off_ms(day)
+            add_waiting(books, block, replace(waiting, until_ms=until_ms))
 
 
 def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
@@ -175,14 +112,6 @@ def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     except Refused:
         return False
     return has_parts_left(books, identifier)
-
-
-def _add(books: Books, block: BlockContext, waiting: Waiting) -> None:
-    holding, until_ms = holding_id(waiting.asset, waiting.account), min(waiting.until_ms, U64_MAX - 1)
-    key = Waiting.key(holding, until_ms.to_bytes(8, "big"), waiting.needed.to_bytes(8, "big"), waiting.instruction)
-    books.put(Waiting, key, replace(waiting, until_ms=until_ms))
-    for time_ms in (block.time_ms, max(block.time_ms, until_ms - _LAST_CHECK_MS), until_ms, until_ms + 1):
-        schedule(books, time_ms, DueKind.RETRY_FUNDED, holding)
 
 
 def schedule_funded(books: Books, block: BlockContext) -> bool:

@@ -9,29 +9,15 @@ from collections.abc import Iterable
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.agreement import (
-    carry,
-    is_live,
-    match_instruction,
-    statement_of,
-    stop_waiting,
-    terminate,
-)
-from p2pledger.market.features.settlement.fails.parts import PartialConsent, pass_consent
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_from_former_keys
-from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.late_sides import require_present_units
+from p2pledger.market.features.settlement.actions.late_sides import require_present_units
+from p2pledger.market.features.settlement.legacy.former_keys import list_from_former_keys
+from p2pledger.market.features.settlement.lifecycle.agreement import match_instruction
+from p2pledger.market.features.settlement.lifecycle.ending import terminate
+from p2pledger.market.features.settlement.lifecycle.participants import carry
+from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting
 from p2pledger.market.features.settlement.matching.linking import sides_with
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, find_own_side, record_affirmed
 from p2pledger.market.features.settlement.matching.searches import join_waiting, require_no_doubt
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    ON_VENUE_TRADE,
-    SIDE,
-    TradeKey,
-    key_of,
-    unbooked_firms,
-)
-from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -41,6 +27,11 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     require_participant,
 )
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.trade.parts import PartialConsent, is_live, pass_consent
+from p2pledger.market.features.settlement.trade.record import record_of
+from p2pledger.market.features.settlement.trade.trade_keys import ON_VENUE_TRADE, SIDE, TradeKey, key_of, unbooked_firms
 from p2pledger.market.features.settlement.unusual import note_bare_affirmation
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate

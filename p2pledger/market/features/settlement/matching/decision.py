@@ -31,12 +31,13 @@ from enum import Enum, auto
 from operator import itemgetter
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.agreement import is_live
-from p2pledger.market.features.settlement.former_legs import agreed_legs
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
-from p2pledger.market.features.settlement.matching.trade_keys import (
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.market.features.settlement.trade.parts import is_live
+from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord, firm_of, load_trade
+from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     BOTH_FIRMS,
     UNREPORTED,
@@ -48,8 +49,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     terms_key,
     with_equal_terms,
 )
-from p2pledger.market.features.settlement.record import TradeId, TradeRecord, firm_of, load_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK

@@ -7,8 +7,8 @@ from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.matching.trade_keys import MAX_CANDIDATES
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES
 from p2pledger.primitives.deferred import dataclass
 
 

@@ -6,17 +6,31 @@ A linked side follows its trade as the second half of a pair does, and settles n
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.added_charges import add_charges
-from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade
 from p2pledger.market.features.settlement.credit.usage import use_limits
-from p2pledger.market.features.settlement.entry.holds import pass_holds
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
-from p2pledger.market.features.settlement.fails.parts import pass_consent
-from p2pledger.market.features.settlement.legacy.earlier_trades import list_earlier_trades
+from p2pledger.market.features.settlement.lifecycle.holds import pass_holds
+from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
 from p2pledger.market.features.settlement.matching.comparing import Link, states_all_deliveries
 from p2pledger.market.features.settlement.matching.decision import has_own_accounts
-from p2pledger.market.features.settlement.matching.firms import restate
-from p2pledger.market.features.settlement.matching.trade_keys import (
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    affirmation_key,
+    legs_of,
+    participants_of,
+    put_instruction,
+    require_instruction,
+    require_participant,
+    require_revocable,
+    with_due,
+)
+from p2pledger.market.features.settlement.search.firms import restate
+from p2pledger.market.features.settlement.timing.real_time import with_agreed_attempt
+from p2pledger.market.features.settlement.trade.added_charges import add_charges
+from p2pledger.market.features.settlement.trade.parts import is_live, pass_consent
+from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord
+from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     UNBOOKED,
     KeyedInstruction,
@@ -33,21 +47,7 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     unlist_by_terms,
     with_equal_terms,
 )
-from p2pledger.market.features.settlement.real_time import with_agreed_attempt
-from p2pledger.market.features.settlement.record import TradeId, TradeRecord
-from p2pledger.market.features.settlement.rows import (
-    AffirmationRow,
-    InstructionRow,
-    IsoReason,
-    affirmation_key,
-    legs_of,
-    participants_of,
-    put_instruction,
-    require_instruction,
-    require_participant,
-    require_revocable,
-    with_due,
-)
+from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate

@@ -23,11 +23,11 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.entry.repeats import has_terms, settled_in_parts
-from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, Statement
 from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.repeats import has_terms, settled_in_parts
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import MATCHING_FIELDS, Statement
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath

@@ -9,18 +9,19 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import customer_of
-from p2pledger.market.features.settlement.agreement import is_seller, merge_pair, require_able_to_trade
-from p2pledger.market.features.settlement.charges import charges_of
-from p2pledger.market.features.settlement.matching.firms import (
+from p2pledger.market.features.settlement.legs.charges import charges_of
+from p2pledger.market.features.settlement.lifecycle.agreement import is_seller, merge_pair
+from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+from p2pledger.market.features.settlement.rows import InstructionRow, require_participant
+from p2pledger.market.features.settlement.search.firms import (
     firms_of,
     legs_by_firm,
     require_same_limit,
     require_same_membership,
     restate,
 )
-from p2pledger.market.features.settlement.matching.terms import corresponding_legs
-from p2pledger.market.features.settlement.record import TradeRecord
-from p2pledger.market.features.settlement.rows import InstructionRow, require_participant
+from p2pledger.market.features.settlement.search.terms import corresponding_legs
+from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.frozen_records import replace

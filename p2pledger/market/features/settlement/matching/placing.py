@@ -14,32 +14,13 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import Rekeying, holder_of, signer_of
-from p2pledger.market.features.settlement.added_charges import require_permitted_charges
-from p2pledger.market.features.settlement.agreement import (
-    require_able_to_trade,
-    statement_of,
-    stop_waiting,
-    wait_for_counterpart,
-)
-from p2pledger.market.features.settlement.entry.holds import pass_holds, take_back_holds
-from p2pledger.market.features.settlement.entry.rejections import can_be_resent, reject, reopen
-from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.lifecycle.holds import pass_holds, take_back_holds
+from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent, reject, reopen
+from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting, wait_for_counterpart
 from p2pledger.market.features.settlement.matching.decision import Answer, Decision, decide_side, doubted_trade
-from p2pledger.market.features.settlement.matching.firms import with_clients, with_firms
 from p2pledger.market.features.settlement.matching.linking import link_side, put_conflicting
 from p2pledger.market.features.settlement.matching.pairing import pair
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    SIDE,
-    KeyedInstruction,
-    TradeKey,
-    has_listings,
-    list_side,
-    list_side_by_terms,
-    subject_of,
-    unlist,
-)
-from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import (
     BEING_REGISTERED,
     LINK_REFUSED,
@@ -51,6 +32,22 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     put_instruction,
     require_instruction,
+)
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.firms import with_clients, with_firms
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.trade.added_charges import require_permitted_charges
+from p2pledger.market.features.settlement.trade.record import TradeRecord, record_of
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    SIDE,
+    KeyedInstruction,
+    TradeKey,
+    has_listings,
+    list_side,
+    list_side_by_terms,
+    subject_of,
+    unlist,
 )
 from p2pledger.market.features.settlement.unusual import note_side
 from p2pledger.market.holdings.due import DueKind, schedule

@@ -16,11 +16,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
-from p2pledger.market.features.settlement.fails.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
-from p2pledger.market.features.settlement.matching.firms import write_labels
-from p2pledger.market.features.settlement.matching.terms import Statement
-from p2pledger.market.features.settlement.matching.trade_keys import (
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, require_instruction
+from p2pledger.market.features.settlement.search.firms import write_labels
+from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.timing.outages import has_unwatched_rules
+from p2pledger.market.features.settlement.trade.record import record_of
+from p2pledger.market.features.settlement.trade.trade_keys import (
     SIDE,
     MatchingUpgrade,
     find_listing,
@@ -28,8 +30,6 @@ from p2pledger.market.features.settlement.matching.trade_keys import (
     list_by_terms,
     subject_of,
 )
-from p2pledger.market.features.settlement.record import record_of
-from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, require_instruction
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.market.rule import BlockContext, Refused, WorkMeter
@@ -40,9 +40,10 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
-lazy from p2pledger.market.features.settlement.agreement import is_live, require_able_to_trade, stop_waiting, terminate
 lazy from p2pledger.market.features.settlement.legacy import placing as legacy_placing
-lazy from p2pledger.market.features.settlement.legacy.earlier_trades import list_existing_trade
+lazy from p2pledger.market.features.settlement.lifecycle.ending import terminate
+lazy from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+lazy from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting
 lazy from p2pledger.market.features.settlement.matching.decision import sides_awaiting
 lazy from p2pledger.market.features.settlement.matching.linking import sides_with
 lazy from p2pledger.market.features.settlement.matching.placing import (
@@ -52,6 +53,8 @@ lazy from p2pledger.market.features.settlement.matching.placing import (
     withdraw,
 )
 lazy from p2pledger.market.features.settlement.matching.venue_reports import place_report
+lazy from p2pledger.market.features.settlement.trade.parts import is_live
+lazy from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
 
 PAGE_ROWS: Final = 128
 _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)

@@ -6,17 +6,18 @@ from collections.abc import Callable
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.features.settlement.agreement import names_defaulter, statement_of
 from p2pledger.market.features.settlement.legacy.joining import join
-from p2pledger.market.features.settlement.matching import match_index
+from p2pledger.market.features.settlement.lifecycle.participants import names_defaulter
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
-from p2pledger.market.features.settlement.matching.match_index import Search
 from p2pledger.market.features.settlement.matching.pairing import pair
 from p2pledger.market.features.settlement.matching.placing import is_being_rekeyed
-from p2pledger.market.features.settlement.matching.terms import MAX_COUNTERPARTS
-from p2pledger.market.features.settlement.matching.trade_keys import subject_of
-from p2pledger.market.features.settlement.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.rows import BEING_REGISTERED, InstructionRow, Matched, require_instruction
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.match_index import Search
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import MAX_COUNTERPARTS
+from p2pledger.market.features.settlement.trade.record import TradeRecord, record_of
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason

@@ -15,16 +15,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.added_charges import (
-    add_charges,
-    note_replacements,
-    require_permitted_charges,
-)
-from p2pledger.market.features.settlement.agreement import has_authorised, is_live, match_instruction, terminate
-from p2pledger.market.features.settlement.charges import label_charges, principal_legs
+from p2pledger.market.features.settlement.actions.late_sides import with_missed_transformations
 from p2pledger.market.features.settlement.credit.usage import free_credit, require_room_for_charges, use_commitments
-from p2pledger.market.features.settlement.fails.parts import Pieces, allocations_of, pass_consent
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.legs.charges import label_charges, principal_legs
+from p2pledger.market.features.settlement.lifecycle.agreement import match_instruction
+from p2pledger.market.features.settlement.lifecycle.ending import terminate
+from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
 from p2pledger.market.features.settlement.matching.comparing import (
     lacking_charges,
     states_all_deliveries,
@@ -38,25 +35,9 @@ from p2pledger.market.features.settlement.matching.decision import (
     sides_awaiting,
 )
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, forget_held_reports
-from p2pledger.market.features.settlement.matching.late_sides import with_missed_transformations
 from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, with_affirmation
 from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    MAX_CANDIDATES,
-    SIDE,
-    UNREPORTED,
-    KeyedInstruction,
-    TradeKey,
-    find_by_terms,
-    list_by_terms,
-    list_trade,
-    subject_of,
-    terms_key,
-    unlist,
-    unlist_by_terms,
-)
 from p2pledger.market.features.settlement.queue.rows import queued_trade
-from p2pledger.market.features.settlement.record import TradeId, TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
     REPEATS_TRADE,
@@ -74,6 +55,27 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     require_instruction,
     with_due,
+)
+from p2pledger.market.features.settlement.trade.added_charges import (
+    add_charges,
+    note_replacements,
+    require_permitted_charges,
+)
+from p2pledger.market.features.settlement.trade.parts import Pieces, allocations_of, is_live, pass_consent
+from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord, load_trade, record_of
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    MAX_CANDIDATES,
+    SIDE,
+    UNREPORTED,
+    KeyedInstruction,
+    TradeKey,
+    find_by_terms,
+    list_by_terms,
+    list_trade,
+    subject_of,
+    terms_key,
+    unlist,
+    unlist_by_terms,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_asset

@@ -20,10 +20,8 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.charges import legs_to_fund
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import may_allow_parts
-from p2pledger.market.features.settlement.fails.settings import open_day
+from p2pledger.market.features.settlement.legs.charges import legs_to_fund
 from p2pledger.market.features.settlement.queue.listing import (
     add_entries,
     clear_entries,
@@ -42,6 +40,8 @@ from p2pledger.market.features.settlement.queue.rows import (
 )
 from p2pledger.market.features.settlement.queue.turns import put_queue
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
+from p2pledger.market.features.settlement.timing.settings import open_day
+from p2pledger.market.features.settlement.trade.parts import may_allow_parts
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import BlockContext

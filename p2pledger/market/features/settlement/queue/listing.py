@@ -4,7 +4,7 @@
     too few free units                    that holding; with consent to parts, each short holding
     units that are frozen or reserved     that holding, and the rules
     no room under a cap                   the payer's money, and room (``netting/caps.py``)
-    any other rule                        the rules (``waking.py``, ``stopped.py``)
+    any other rule                        the rules (``settling/waking.py``, ``stopped.py``)
     a hold                                nothing: the release requeues it
     the market is closed                  its turn, like a requeued trade
 
@@ -26,11 +26,8 @@ from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.conditions.permissions import permissions_of
-from p2pledger.market.features.settlement.charges import legs_to_fund
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import may_allow_parts, smallest_part
-from p2pledger.market.features.settlement.fails.settings import fail_rules_of, next_attempt_ms, open_day
-from p2pledger.market.features.settlement.obstacles import Obstacle, ObstacleKind, put_obstacle
+from p2pledger.market.features.settlement.legs.charges import legs_to_fund
 from p2pledger.market.features.settlement.queue.rows import (
     PAUSED,
     ExpectedReceipt,
@@ -59,6 +56,9 @@ from p2pledger.market.features.settlement.queue.turns import (
     without_turn,
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.timing.settings import fail_rules_of, next_attempt_ms, open_day
+from p2pledger.market.features.settlement.trade.obstacles import Obstacle, ObstacleKind, put_obstacle
+from p2pledger.market.features.settlement.trade.parts import may_allow_parts, smallest_part
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.holdings.pacing import free_slot_ms

@@ -16,8 +16,6 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.fails.parts import Pieces
-from p2pledger.market.features.settlement.fails.settings import open_day
 from p2pledger.market.features.settlement.queue.listing import (
     clear_entries,
     deliveries_of,
@@ -35,6 +33,8 @@ from p2pledger.market.features.settlement.queue.rows import (
 )
 from p2pledger.market.features.settlement.queue.stopped import debited_holdings, is_short_for_stopped
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.timing.settings import open_day
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.holdings.pacing import PAGE_ROWS
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.frozen_records import replace

@@ -17,8 +17,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.outages import as_of_cut_off
-from p2pledger.market.features.settlement.fails.parts import may_allow_parts
 from p2pledger.market.features.settlement.queue.listing import (
     MAX_HOLDINGS,
     clear_entries,
@@ -48,6 +46,8 @@ from p2pledger.market.features.settlement.queue.turns import (
     without_turn,
 )
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.timing.outages import as_of_cut_off
+from p2pledger.market.features.settlement.trade.parts import may_allow_parts
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.codec import U64_MAX

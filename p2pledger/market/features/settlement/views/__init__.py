@@ -11,5 +11,7 @@ affirming.py          builds the operation that affirms with an own reference
 breaks.py             shows how two firms' unmatched instructions differ
 break_pairing.py      pairs those instructions
 reports.py            entries in tasks, statements, exposure and the cash ladder
+penalties.py          fail rules and penalties
+shortfalls.py         the units that each deliverer lacks
 causes.py             the business causes of movements
 """

@@ -13,18 +13,18 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import require_not_retired
-from p2pledger.market.features.settlement.agreement import is_live
-from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import REFERENCES
+from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.matching.comparing import is_between_firms
-from p2pledger.market.features.settlement.matching.trade_keys import (
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.trade.parts import is_live
+from p2pledger.market.features.settlement.trade.trade_keys import (
     TradeKey,
     find_listing,
     key_of,
     subject_of,
     unbooked_firms,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.own_references import (
     day_of_scope,

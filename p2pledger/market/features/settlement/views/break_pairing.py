@@ -13,9 +13,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from operator import attrgetter
 from typing import Any, Final
 
-from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.matching.firms import legs_by_firm, with_firms
-from p2pledger.market.features.settlement.matching.match_index import count_waiting, waiting_counterparts
 from p2pledger.market.features.settlement.matching.near_matches import (
     Side,
     affirmed_rivals,
@@ -23,8 +20,11 @@ from p2pledger.market.features.settlement.matching.near_matches import (
     distance,
     rival_group,
 )
-from p2pledger.market.features.settlement.matching.terms import Statement
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.search.firms import legs_by_firm, with_firms
+from p2pledger.market.features.settlement.search.match_index import count_waiting, waiting_counterparts
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.memo import Memo
 from p2pledger.primitives.chain.versions import Gate

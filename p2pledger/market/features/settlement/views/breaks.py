@@ -8,17 +8,12 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.agreement import statement_of
-from p2pledger.market.features.settlement.charges import charges_of, label_charges, principal_legs
-from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, open_instructions
+from p2pledger.market.features.settlement.legs.charges import charges_of, label_charges, principal_legs
+from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.matching.comparing import is_between_firms
-from p2pledger.market.features.settlement.matching.firms import firms_of
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.matching.match_index import waiting_counterparts
 from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
-from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS
-from p2pledger.market.features.settlement.matching.trade_keys import find_listing, key_of
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
     InstructionRow,
@@ -28,6 +23,11 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.search.firms import firms_of
+from p2pledger.market.features.settlement.search.match_index import waiting_counterparts
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import MATCHING_FIELDS
+from p2pledger.market.features.settlement.trade.trade_keys import find_listing, key_of
 from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Counterparts, Pairing, pair_breaks
 from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns, leg_lines

@@ -8,9 +8,9 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.repeats import repeated_ids
 from p2pledger.market.conditions.retired import is_retired
-from p2pledger.market.features.settlement.agreement import is_live
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, principal_of
+from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace

@@ -10,10 +10,7 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.venues import Venue
-from p2pledger.market.features.settlement.charges import charges_of
-from p2pledger.market.features.settlement.closures import foreseen
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fees import digest_for, visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.indexes import (
     OUTCOME_COUNTS,
     OUTCOMES,
@@ -23,6 +20,8 @@ from p2pledger.market.features.settlement.indexes import (
     outcome_of,
     reference_subject,
 )
+from p2pledger.market.features.settlement.legs.charges import charges_of
+from p2pledger.market.features.settlement.legs.fees import digest_for, visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -36,10 +35,11 @@ from p2pledger.market.features.settlement.rows import (
     principal_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling import simulate_settlement
-from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.features.settlement.settling.forecast import simulate_settlement
+from p2pledger.market.features.settlement.timing.closures import foreseen
 from p2pledger.market.features.settlement.views.break_pairing import MAX_PAIRED, MAX_PAIRED_IN_LOOKUP, Counterparts
 from p2pledger.market.features.settlement.views.reasons import Standing
+from p2pledger.market.features.settlement.views.shortfalls import short_of_legs
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager

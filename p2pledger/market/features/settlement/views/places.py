@@ -6,9 +6,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
-from p2pledger.market.features.settlement.matching.trade_keys import subject_of
-from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, principal_of, require_instruction
+from p2pledger.market.features.settlement.trade.record import record_of
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading

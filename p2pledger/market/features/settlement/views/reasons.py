@@ -23,16 +23,9 @@ from typing import Final
 
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import same_party
-from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
-from p2pledger.market.features.settlement.fees import visible_legs
-from p2pledger.market.features.settlement.legacy.unordered_index import nearest
-from p2pledger.market.features.settlement.matching import match_index
-from p2pledger.market.features.settlement.matching.firms import legs_by_firm
+from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.matching.terms import MATCHING_FIELDS, sorted_numbers
-from p2pledger.market.features.settlement.obstacles import obstacle_of
 from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
@@ -46,8 +39,15 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.shortfalls import short_of_legs
+from p2pledger.market.features.settlement.search import match_index
+from p2pledger.market.features.settlement.search.firms import legs_by_firm
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.search.terms import MATCHING_FIELDS, sorted_numbers
+from p2pledger.market.features.settlement.trade.obstacles import obstacle_of
+from p2pledger.market.features.settlement.trade.parts import Pieces, trade_of
+from p2pledger.market.features.settlement.upgrades.unordered_index import nearest
 from p2pledger.market.features.settlement.views.break_pairing import Counterparts
+from p2pledger.market.features.settlement.views.shortfalls import short_of_legs
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text

@@ -12,14 +12,11 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.feature import CashFlow, Receivable, direction
-from p2pledger.market.features.settlement.charges import charges_of, principal_legs
-from p2pledger.market.features.settlement.closures import foreseen
+from p2pledger.market.features.settlement.actions.market_claims import amount_due, claims_end_ms, claims_of
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.credit.views import limit_tasks
 from p2pledger.market.features.settlement.fails.collection import payers_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalty
-from p2pledger.market.features.settlement.fails.views import buy_in_tasks, debt_tasks, unpriced_tasks
-from p2pledger.market.features.settlement.fees import visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.indexes import (
     INSTRUCTIONS_BY_ASSET,
     OPEN_INSTRUCTIONS,
@@ -27,9 +24,8 @@ from p2pledger.market.features.settlement.indexes import (
     open_instructions,
     queued_instructions,
 )
-from p2pledger.market.features.settlement.market_claims import amount_due, claims_end_ms, claims_of
-from p2pledger.market.features.settlement.matching.trade_keys import subject_of
-from p2pledger.market.features.settlement.obstacles import OVER_CAP, ObstacleKind, obstacle_of
+from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
+from p2pledger.market.features.settlement.legs.fees import visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -42,11 +38,15 @@ from p2pledger.market.features.settlement.rows import (
     participants_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.shortfalls import is_funded_net, needed_free
+from p2pledger.market.features.settlement.timing.closures import foreseen
+from p2pledger.market.features.settlement.trade.obstacles import OVER_CAP, ObstacleKind, obstacle_of
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.features.settlement.views.breaks import Breaks, rival_name, rival_warning
 from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.penalties import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.market.features.settlement.views.reasons import Standing, moved_text
+from p2pledger.market.features.settlement.views.shortfalls import is_funded_net, needed_free
 from p2pledger.market.features.settlement.views.sides import rejection_tasks
 from p2pledger.market.features.settlement.views.waits import Wait, wait_of
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled

@@ -7,16 +7,9 @@ from heapq import merge
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.features.settlement.entry.rejections import Rejection, can_be_resent
+from p2pledger.market.features.settlement.lifecycle.rejections import Rejection, can_be_resent
 from p2pledger.market.features.settlement.matching.bare_affirmation import booked_trade
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.matching.trade_keys import (
-    ON_VENUE_TRADE,
-    SIDE,
-    key_of_legs,
-    listed,
-    unbooked_trades,
-)
 from p2pledger.market.features.settlement.rows import (
     CANNOT_TRADE,
     InstructionRow,
@@ -27,6 +20,13 @@ from p2pledger.market.features.settlement.rows import (
     principal_of,
     require_instruction,
     split_identifiers,
+)
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    ON_VENUE_TRADE,
+    SIDE,
+    key_of_legs,
+    listed,
+    unbooked_trades,
 )
 from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns

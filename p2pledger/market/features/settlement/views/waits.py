@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from p2pledger.market.features.settlement.agreement import statement_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.matching.match_index import find_counterpart
-from p2pledger.market.features.settlement.matching.trade_keys import subject_of
-from p2pledger.market.features.settlement.record import record_of
 from p2pledger.market.features.settlement.rows import BEING_REGISTERED, MATCH_REFUSED, InstructionRow
+from p2pledger.market.features.settlement.search.match_index import find_counterpart
+from p2pledger.market.features.settlement.search.statements import statement_of
+from p2pledger.market.features.settlement.trade.record import record_of
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

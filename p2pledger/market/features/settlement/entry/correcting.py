@@ -1,0 +1,143 @@
+"""The rule that restates an unmatched instruction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.membership import require_unexpelled
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement.entry.dates import require_before_cut_off, require_timely
+from p2pledger.market.features.settlement.entry.instructing import begin_instruction
+from p2pledger.market.features.settlement.entry.legs import take_legs
+from p2pledger.market.features.settlement.lifecycle.ending import close
+from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm, take_back_holds
+from p2pledger.market.features.settlement.lifecycle.participants import with_participant
+from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent, end_rejection
+from p2pledger.market.features.settlement.rows import (
+    NEVER,
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Processing,
+    affirmation_key,
+    leg_key,
+    legs_of,
+    participants_of,
+    require_instruction,
+    require_open,
+)
+from p2pledger.market.features.settlement.trade.trade_keys import unlist
+from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Origin
+from p2pledger.primitives.reasons import Reason
+
+_NAMING: Final = attrgetter("reference", "venue", "otc")
+
+
+class CorrectInstructionRule:
+    """Restates an unmatched or rejected instruction, and matches it again.
+
+    who may     the instruction's sender, if it may instruct
+    signed by   by
+    needs       an accepted, unmatched instruction of at most 16 legs that no corporate action has transformed, or from
+                rules version 8 on a rejected side; terms that *instruct* would accept
+    changes     the counterparty, common reference, dates, calendar, legs and place of trade. The identifier, the
+                own reference and the two parties' holds stay; other deliverers must affirm again. The time of entry
+                stays if the other firm, the dates and the legs do
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, already_matched,
+                bad_legs, expelled, before_window, unknown_calendar, bad_value_date, late, for each leg: zero_amount,
+                self_trade, unknown_account, unknown_asset, over_limit; for a side: bad_netting, cycle_closed,
+                irrevocable
+    """
+
+    def must_sign(self, books: Books, operation: CorrectInstruction) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: CorrectInstruction, block: BlockContext) -> None:
+        for code in (operation.code, Instruct.code):
+            permissions.require(books, block, operation.by, code)
+        identifier, legs = operation.instruction, operation.legs
+        old = require_instruction(books, identifier)
+        if operation.by != old.by:
+            raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
+        if old.origin is Origin.VENUE and old.is_unmatched:
+            raise Refused(Reason.BAD_LEGS, "a venue cancels its report, and sends another")
+        if not can_be_resent(books, identifier, old):
+            require_open(old)
+        if old.matched is Matched.MATCHED:
+            raise Refused(Reason.ALREADY_MATCHED)
+        if old.processing is Processing.PENDING or old.leg_count > MAX_CORRECTED_LEGS or old.transformed_ms:
+            raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
+        require_unexpelled(books, [side for leg in legs for side in (leg.giver, leg.taker)])
+        counterparty = operation.counterparty or old.counterparty
+        holders = _holders_after_correction(books, block, old, operation)
+        keeps_place = False
+        if block.has(Gate.FIRMS_MATCH):
+            keeps_place = old.is_unmatched and not old.conflict and _keeps_trade(books, old, operation)
+            end_rejection(books, identifier, old)
+            unlist(books, identifier, old)
+            take_back_holds(books, block, identifier, old.conflict)
+        close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
+        for account, _ in list(participants_of(books, identifier)):
+            books.put(AffirmationRow, affirmation_key(identifier, account), None)
+        for index in range(old.leg_count):
+            books.put(LegRow, leg_key(identifier, index), None)
+        terms = operation.reference, operation.trade_day, operation.settle_day, operation.calendar, old.tolerance
+        restated = Instruct(old.by, bytes(16), old.origin, counterparty, *terms, len(legs), legs, old.own_reference)
+        stating = operation if operation.venue or operation.otc else old
+        restated = replace(restated, venue=stating.venue, otc=stating.otc)
+        row = begin_instruction(books, block, identifier, restated)
+        has_same_terms = block.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old, restated)
+        row = replace(row, entry=old.entry if has_same_terms else NEVER)
+        for account in holders:
+            row = with_participant(books, identifier, row, account, affirmed=False)
+            books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(account == old.by, True))
+        row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
+        row = replace(row, first_trade_day=old.first_trade_day or old.trade_day)
+        is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
+        take_legs(books, block, identifier, row, legs, is_changed=is_changed)
+        require_before_cut_off(books, block, identifier, restated)
+        if not keeps_place:
+            require_timely(books, block, identifier, restated)
+
+
+def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bool:
+    """Return whether a correction keeps the other firm, the dates and the legs, and so the time of entry."""
+    has_same_firm = holder_of(books, restated.counterparty or old.by) == holder_of(books, old.counterparty or old.by)
+    return has_same_firm and restated.digest in (old.legs_digest, old.stated_digest)
+
+
+def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstruction) -> bool:
+    """Return whether a correction keeps the counterparty, common reference, trade date and assets."""
+    old_assets = {leg.asset for leg in legs_of(books, operation.instruction)}
+    return (
+        operation.counterparty in (b"", old.counterparty)
+        and (operation.reference, operation.trade_day) == (old.reference, old.trade_day)
+        and {leg.asset for leg in operation.legs} == old_assets
+    )
+
+
+def _holders_after_correction(
+    books: Books, block: BlockContext, old: InstructionRow, operation: CorrectInstruction
+) -> list[bytes]:
+    """Return the accounts whose holds stay. The sender takes over those of its firm's accounts that drop out."""
+    counterparty = operation.counterparty or old.counterparty
+    held = {account for account, affirmation in participants_of(books, operation.instruction) if affirmation.held}
+    if not held:
+        return []
+    holders = held & {old.by, counterparty}
+    if block.has(Gate.FIRMS_MATCH):
+        staying = {counterparty, *(leg.giver for leg in operation.legs)}
+        own = holders_of_firm(books, operation.instruction, old.by)
+        holders |= {account if account in staying else old.by for account in own}
+        if old.counterparty in held and holder_of(books, old.counterparty) == holder_of(books, counterparty):
+            holders.add(counterparty)
+    return sorted(holders)

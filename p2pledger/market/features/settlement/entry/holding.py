@@ -1,0 +1,35 @@
+"""The rule that holds and releases an instruction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import permissions
+from p2pledger.market.features.settlement.lifecycle.holds import set_hold
+from p2pledger.market.features.settlement.matching.linking import require_no_conflict
+from p2pledger.market.features.settlement.rows import principal_of, require_participant
+from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.market.instructions import SetHold
+
+
+class SetHoldRule:
+    """Puts an instruction on hold, or releases the hold. One participant's hold prevents settlement.
+
+    who may     a participant
+    signed by   party
+    needs       an instruction that is not locked
+    changes     the participant's hold flag
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                not_matched
+    """
+
+    def must_sign(self, books: Books, operation: SetHold) -> Iterator[bytes]:
+        yield operation.party
+
+    def execute(self, books: Books, operation: SetHold, block: BlockContext) -> None:
+        permissions.require(books, block, operation.party, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        require_participant(books, identifier, operation.party)
+        require_no_conflict(books, identifier, row)
+        set_hold(books, block, identifier, row, operation.party, on=operation.on)

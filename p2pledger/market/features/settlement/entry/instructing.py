@@ -1,0 +1,180 @@
+"""The rules that enter an instruction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.membership import require_unexpelled
+from p2pledger.market.conditions.parties import has_role, holder_of, same_party
+from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
+from p2pledger.market.conditions.retired import require_in_window, require_not_retired
+from p2pledger.market.features.settlement.entry.dates import (
+    is_too_late_to_match,
+    may_be_late,
+    may_be_overdue,
+    require_before_cut_off,
+    require_timely,
+)
+from p2pledger.market.features.settlement.entry.legs import take_legs
+from p2pledger.market.features.settlement.indexes import NewSide, side_subject
+from p2pledger.market.features.settlement.lifecycle.expiry import with_expiry
+from p2pledger.market.features.settlement.lifecycle.participants import with_participant
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    Processing,
+    day_refused,
+    expiry_ms,
+    require_instruction,
+    require_open,
+    settlement_day,
+)
+from p2pledger.market.features.settlement.search.repeats import require_equal_prices, require_no_repeat
+from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
+from p2pledger.market.features.settlement.unusual import note_entry
+from p2pledger.market.rule import BlockContext, Refused, require_account
+from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import AddLegs, Instruct, Origin, terms_digest
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
+
+
+class InstructRule:
+    """Enters a settlement instruction, with all or the first of its legs.
+
+    who may     anybody; with origin venue, only a party with that role, in securities admitted to it
+    signed by   by
+    needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
+                version 5 on and between two parties, one of the last 20 business days; legs between existing accounts;
+                a trade date after the record date of each security's last reorganisation, except for a late side
+    changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
+                matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
+                has defaulted in its market. A side or a venue's report may instead be linked to an existing trade,
+                or conflict with it
+    refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
+                bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
+                venue_off, over_limit; for a side: retired, bad_netting, cycle_closed; for a fill: terms_differ
+    """
+
+    def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Instruct, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        identifier = operation.id
+        for earlier in identifier, *repeated_ids(books, block, operation):
+            if (entered := books.row(InstructionRow, earlier)) is not None:
+                require_equal_prices(books, block, operation, earlier, entered)
+                raise Refused(Reason.IDENTIFIER_USED)
+            require_not_retired(books, earlier)
+        note_private_id(books, block, operation)
+        if block.has(Gate.FIRMS_MATCH):
+            operation = _with_implied_counterparty(books, block, operation)
+            if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
+                books.put(
+                    MatchingUpgrade,
+                    MatchingUpgrade.key(),
+                    MatchingUpgrade(terms_height=int(block.has(Gate.PLACE_OF_TRADE))),
+                )
+        if operation.own_reference:
+            require_no_repeat(books, block, operation)
+        row = begin_instruction(books, block, identifier, operation)
+        take_legs(books, block, identifier, row, operation.legs)
+        require_before_cut_off(books, block, identifier, operation)
+        require_timely(books, block, identifier, operation)
+
+
+def _with_implied_counterparty(books: Books, block: BlockContext, operation: Instruct) -> Instruct:
+    """Fill in the counterparty of a side that names none, if exactly one other firm delivers in its legs.
+
+    That firm would have to agree in any case.
+    """
+    if operation.counterparty or not operation.own_reference or operation.origin is not Origin.PARTY:
+        return operation
+    block.effort.note(SlowPath.IMPLIED_COUNTERPARTY)
+    others = [leg.giver for leg in operation.legs if holder_of(books, leg.giver) != holder_of(books, operation.by)]
+    if len(operation.legs) < operation.leg_count or len({holder_of(books, account) for account in others}) != 1:
+        return operation
+    return replace(operation, counterparty=others[0])
+
+
+def begin_instruction(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
+    """Check an instruction's parties and dates, and write its participants and task. Return its row, unwritten."""
+    require_in_window(books, operation.settle_day if may_be_late(block, operation) else operation.trade_day)
+    origin = operation.origin
+    if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
+        raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
+    if operation.counterparty:
+        require_account(books, operation.counterparty)
+        require_unexpelled(books, [operation.counterparty])
+        if same_party(books, operation.by, operation.counterparty):
+            raise Refused(Reason.SELF_TRADE)
+    calendar = require_calendar(books, operation.calendar)
+    day, today = operation.settle_day, calendar.day_of(block.time_ms)
+    note_entry(books, block, operation, calendar)
+    if day < today and may_be_overdue(operation, calendar, block):
+        day = calendar.business_day_from(today)
+    if operation.settle_day < operation.trade_day or day < today:
+        raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, block.time_ms, block.rules_version)
+    if is_too_late_to_match(calendar, block, operation):
+        day = calendar.business_day_from(today + 1)
+    day, moved = calendar.moved_on(day)
+    day = settlement_day(calendar, day, block.time_ms, block.rules_version)
+    row = InstructionRow(
+        operation.by,
+        origin,
+        operation.counterparty,
+        operation.reference,
+        operation.trade_day,
+        operation.settle_day,
+        operation.calendar,
+        operation.tolerance,
+        operation.leg_count,
+        legs_digest=terms_digest(operation.trade_day, operation.settle_day, operation.calendar),
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        expires_ms=expiry_ms(calendar, day),
+        calendar_version=calendar.version,
+        moved=moved,
+        own_reference=operation.own_reference,
+        venue=operation.venue,
+        otc=operation.otc,
+    )
+    if operation.own_reference:
+        books.put(NewSide, NewSide.key(side_subject(operation), identifier), NewSide())
+    row = with_participant(books, identifier, row, operation.by, affirmed=True)
+    if operation.counterparty:
+        row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
+    return with_expiry(books, block, identifier, row)
+
+
+class AddLegsRule:
+    """Adds the next legs to an incomplete instruction.
+
+    who may     the instruction's sender
+    signed by   by
+    needs       an incomplete instruction; the number of its next leg; a settlement date that has not passed
+    changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, bad_legs, expelled,
+                for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off; with the last one:
+                bad_value_date, late, over_limit
+    """
+
+    def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: AddLegs, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        row = require_instruction(books, operation.instruction)
+        if operation.by != row.by:
+            raise Refused(Reason.NOT_A_PARTICIPANT)
+        require_open(row)
+        if row.processing is not Processing.PENDING or operation.first != row.legs_there:
+            raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
+        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        take_legs(books, block, operation.instruction, row, operation.legs)

@@ -1,0 +1,147 @@
+"""The automatic attempt to settle a trade."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
+from p2pledger.market.conditions.reorganisations import Closure, Involved
+from p2pledger.market.features.settlement.actions.market_claims import claimed_rights
+from p2pledger.market.features.settlement.actions.transformation import with_redemptions
+from p2pledger.market.features.settlement.legs.charges import principal_legs
+from p2pledger.market.features.settlement.queue.floods import defer_refused
+from p2pledger.market.features.settlement.queue.pauses import pause_after_part
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.settling.failing import mark_failing
+from p2pledger.market.features.settlement.settling.finality import settle_instruction, settle_part
+from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on
+from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, extended, note_delay, with_another_day
+from p2pledger.market.features.settlement.trade.obstacles import Obstacle, short_leg_of, unfunded_leg_of
+from p2pledger.market.features.settlement.trade.parts import greatest_part, may_allow_parts, trade_of
+from p2pledger.market.holdings.backlog import backlog_of
+from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+
+type Attempt = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
+"""Tries to settle an instruction. On failure it writes nothing, and returns the refusal."""
+
+
+def attempt_gross(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+    """Try to settle an instruction. On failure, write nothing and return the refusal."""
+    mark = books.savepoint()
+    try:
+        settle_instruction(books, block, identifier, row, 0)
+    except Refused as refusal:
+        books.roll_back_to(mark)
+        # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
+        refusal.__context__ = None
+        return refusal.with_traceback(None)
+    return None
+
+
+def settle_due(books: Books, block: BlockContext, reference: bytes, attempt: Attempt = attempt_gross) -> int:
+    """Scheduled task: one settlement attempt. The cost is the number of legs."""
+    row = books.row(InstructionRow, reference)
+    if row is None or not row.is_open or not row.is_principal:
+        return 1
+    if is_postponed(books, block, reference, row):
+        return 1
+    stored, row = row, moved_on(books, with_redemptions(books, block, reference, row))
+    refusal = attempt(books, block, reference, row)
+    if refusal is not None:  # Only then, because the core settles without noting delays.
+        if row is stored and defer_refused(books, block, reference, row, refusal.reason, unfunded_leg_of(refusal)):
+            return 1
+        note_delay(books, block, row.calendar, row.due_ms)
+        block = block if row.is_locked else as_of_cut_off(books, block, row.calendar, row.due_ms)
+        later = extended(books, row)
+        if row.due_ms <= later.expires_ms < block.as_of_ms and not row.is_locked and backlog_of(books) is not None:
+            later = with_another_day(require_calendar(books, row.calendar), block, later)  # It had no chance.
+        if block.cut_off_ms or row.expires_ms < block.time_ms <= later.expires_ms:
+            row, refusal = later, attempt(books, block, reference, later)
+    if refusal is None:
+        return row.leg_count
+    cost, unscheduled = row.leg_count, replace(row, due_kind=0, due_ms=0)
+    if (earlier := _as_of_day_before_closure(books, block, reference, row)) is not None:
+        if (short := attempt(books, earlier, reference, row)) is None:
+            return cost
+        hides_shortfall = short_leg_of(refusal) is None and short_leg_of(short) is not None and not row.is_locked
+        may_settle_part = hides_shortfall and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
+        if may_settle_part and _settle_greatest_part(books, earlier, reference, unscheduled):
+            cost, unscheduled = 2 * cost, require_instruction(books, reference)
+    return cost + fail_after_part(books, block, reference, unscheduled, refusal, attempt)
+
+
+def _as_of_day_before_closure(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
+) -> BlockContext | None:
+    """Return the context of a delayed trade's own cut-off, if the delay would carry the trade past a reorganisation.
+
+    By the next business day, traded rights would have lapsed, and the buyer would have missed the deadline for
+    elections. Rights that the seller must pass on would have lapsed too, and the seller would owe their value.
+    """
+    cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < block.as_of_ms:
+        return None
+    legs, next_ms = legs_of(books, identifier), calendar.next_settlement_ms(0, block.time_ms)
+    assets = [leg.asset for leg in legs]
+    if block.has(Gate.DELAYED_RIGHTS_PASS_ON):
+        assets += claimed_rights(books, identifier, row, legs, next_ms)
+    closes_ms = (each for asset in dict.fromkeys(assets) for each in _closing_times(books, asset))
+    is_overtaken = any(row.due_ms <= each <= next_ms for each in closes_ms)
+    return replace(block, cut_off_ms=cut_off_ms) if is_overtaken else None
+
+
+def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
+    """Yield the time at which an asset's register closed, if it is closed, and the record times of its announced
+    reorganisations.
+    """
+    if (closure := books.row(Closure, Closure.key(asset))) is not None:
+        yield closure.record_ms
+    actions = (require_action(books, key[17:49]) for key, _ in books.rows(Involved, Involved.prefix(asset)))
+    yield from (x.record_ms for x in actions if x.terms.asset == asset and x.status is ActionStatus.ANNOUNCED)
+
+
+def fail_after_part(
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    attempt: Attempt = attempt_gross,
+    removal: Obstacle | None = None,
+) -> int:
+    """Settle the covered part gross if the sides allow it, and mark any rest as failing. Return the added cost."""
+    if row.is_locked or short_leg_of(refusal) is None or not _settle_greatest_part(books, block, identifier, row):
+        mark_failing(books, block, identifier, row, refusal, removal)
+        return 0
+    # The rest is tried at once, to learn who is short of it. That need not be the same side.
+    rest = require_instruction(books, identifier)
+    if (short := attempt(books, block, identifier, rest)) is not None:
+        mark_failing(books, block, identifier, rest, short, removal)
+        if block.has(Gate.RECORDED_OBSTACLES):
+            pause_after_part(books, block, identifier)
+    return row.leg_count
+
+
+def _settle_greatest_part(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Settle the largest part that is covered and allowed, and return whether there was one."""
+    if books.is_empty(Table.FAILS):
+        return False
+    if block.has(Gate.SETTLEMENT_QUEUE) and not may_allow_parts(books, _first_deliverer(books, identifier)):
+        return False
+    mark = books.savepoint()
+    try:
+        trade = trade_of(books, identifier, row)
+        settle_part(books, block, identifier, row, trade, greatest_part(books, identifier, row, trade, block), 0)
+    except Refused:
+        books.roll_back_to(mark)
+        return False
+    return True
+
+
+def _first_deliverer(books: Books, identifier: bytes) -> bytes:
+    return principal_legs(legs_of(books, identifier))[0].giver

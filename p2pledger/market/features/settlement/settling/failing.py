@@ -1,0 +1,123 @@
+"""Turns the refusal of an attempt into the trade's obstacle, its place in the queue and its pending penalty."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.fails.penalties import note_obstacle
+from p2pledger.market.features.settlement.legacy.queueing import list_failure
+from p2pledger.market.features.settlement.lifecycle.ending import terminate
+from p2pledger.market.features.settlement.queue.listing import enqueue_fail
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    Processing,
+    Settlement,
+    legs_of,
+    put_instruction,
+    with_due,
+)
+from p2pledger.market.features.settlement.settling.barred_sides import barred_side
+from p2pledger.market.features.settlement.settling.movements import is_fully_reserved, return_reserved
+from p2pledger.market.features.settlement.timing.outages import extended, start_watch
+from p2pledger.market.features.settlement.timing.settings import open_day
+from p2pledger.market.features.settlement.trade.obstacles import (
+    CapRefused,
+    CycleRefused,
+    Obstacle,
+    ObstacleKind,
+    iso_reason_of,
+    put_obstacle,
+    short_leg_of,
+    unfunded_leg_of,
+)
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
+
+
+def record_failure(
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    removal: Obstacle | None,
+) -> InstructionRow:
+    """Record a failed attempt, and schedule the trade's review. Return its row, unwritten.
+
+    ``removal`` is given for a gross retry of a trade that its last cycle has removed. The side that the cycle named
+    then answers for any shortfall, since the other side had to fund only its net.
+    """
+    obstacle = _find_obstacle(books, block, identifier, row, refusal)
+    if isinstance(refusal, CycleRefused):
+        removal = obstacle
+    elif removal is not None and removal.owner and obstacle.is_shortfall:
+        obstacle = replace(removal, leg=obstacle.leg)
+    review_ms = enqueue_fail(books, block, identifier, row, obstacle)
+    if row.is_agreed:
+        put_obstacle(books, identifier, obstacle, removal)
+    if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
+        note_obstacle(books, block, identifier, row, obstacle)
+    row = with_due(books, identifier, row, DueKind.RECYCLE, review_ms)
+    return replace(row, reason=obstacle.reason, rule=obstacle.rule)
+
+
+def _find_obstacle(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+) -> Obstacle:
+    reason = iso_reason_of(refusal, is_locked=row.is_locked)
+    number = None if row.is_locked else unfunded_leg_of(refusal)
+    if number is None and row.holds:
+        return Obstacle(ObstacleKind.HOLD, reason, refusal.rule)
+    if number is None:
+        owner = b"" if row.is_locked else barred_side(books, block, row, legs_of(books, identifier), refusal)
+        return Obstacle(ObstacleKind.RULE, reason, refusal.rule, owner=owner)
+    if short_leg_of(refusal) is None:
+        return Obstacle(ObstacleKind.FROZEN, reason, refusal.rule, number)
+    cause = ObstacleKind.CAP if isinstance(refusal, CapRefused) else ObstacleKind.UNITS
+    return Obstacle(cause, reason, refusal.rule, number, legs_of(books, identifier)[number].giver)
+
+
+def mark_failing(
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    removal: Obstacle | None = None,
+) -> None:
+    """Record why an instruction could not settle, and schedule its retry; or cancel it if it has expired.
+
+    Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
+    refuses. ``record_failure`` explains ``removal``.
+    """
+    row, calendar = extended(books, row), require_calendar(books, row.calendar)
+    if block.cut_off_ms:
+        block = replace(block, time_ms=block.cut_off_ms)  # No units move from here on.
+    if row.is_locked:
+        if not is_fully_reserved(books, identifier):
+            return_reserved(books, block, identifier)
+            terminate(
+                books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
+            )
+            return
+        row = replace(row, settlement=Settlement.PENDING)
+    elif block.time_ms > row.expires_ms:
+        terminate(
+            books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
+        )
+        return
+    elif refusal.reason is not Reason.TOO_EARLY:
+        row = replace(row, settlement=Settlement.FAILING)
+    if block.has(Gate.RECORDED_OBSTACLES):
+        row = record_failure(books, block, identifier, row, refusal, removal)
+    else:
+        row = list_failure(books, block, identifier, row, refusal)
+    if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
+        day = open_day(calendar, block.time_ms)
+        if block.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
+            start_watch(books, block, calendar, day)
+    put_instruction(books, identifier, row)

@@ -1,0 +1,190 @@
+"""Scheduled settlement attempts under the queue. ``settle`` is the handler that settles or nets a due instruction.
+
+The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted, market_of
+from p2pledger.market.feature import Handler
+from p2pledger.market.features.settlement.legacy.queueing import list_between_cycles, may_settle_gross
+from p2pledger.market.features.settlement.legs.charges import principal_legs
+from p2pledger.market.features.settlement.queue.floods import defer_in_flood
+from p2pledger.market.features.settlement.queue.listing import (
+    clear_entries,
+    deliveries_of,
+    enqueue,
+    next_review_ms,
+    paced_review_ms,
+    wait_on,
+)
+from p2pledger.market.features.settlement.queue.pauses import overtaken_pauses
+from p2pledger.market.features.settlement.queue.rows import QueuedTrade, StoppedTotal, queue_of, queued_trade
+from p2pledger.market.features.settlement.queue.serving import gives_way
+from p2pledger.market.features.settlement.queue.stopped import overtaken_holdings, recheck_before_ms, requeue_untried
+from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
+from p2pledger.market.features.settlement.settling.attempts import attempt_gross, fail_after_part
+from p2pledger.market.features.settlement.settling.gridlock import resolve_gridlock
+from p2pledger.market.features.settlement.timing.closures import is_postponed
+from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, note_delay
+from p2pledger.market.features.settlement.timing.settings import open_day
+from p2pledger.market.features.settlement.trade.obstacles import removal_of
+from p2pledger.market.holdings.due import DueKind, unschedule
+from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.netting import NettingMode
+
+_STEPS_LENT: Final = 2
+"""The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
+
+
+def settle_in_turn(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
+    """Scheduled task: a first attempt or a review. The trade joins the queue instead, if it might overtake another."""
+    row = books.row(InstructionRow, reference)
+    if not block.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
+        return settle(books, block, reference)
+    if defer_in_flood(books, block, reference, row):
+        return 1
+    if _joins_queue(books, block, reference, row):
+        return row.leg_count
+    attempt = partial(_attempt, settle, books, block, reference, row.due_ms)
+    return _unless_overtaking(attempt, books, block, reference, row, row.due_ms)
+
+
+def _joins_queue(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    if row.is_locked or row.holds or not row.is_agreed:
+        return False
+    contended = [each for each in deliveries_of(legs_of(books, identifier)) if is_contended(books, each, block.time_ms)]
+    if not contended:
+        return False
+    now_ms = as_of_cut_off(books, block, row.calendar, row.due_ms).as_of_ms
+    if open_day(require_calendar(books, row.calendar), now_ms) is None:
+        return False
+    _wait_in_place_of_task(books, block, identifier, row, contended, now_ms)
+    return True
+
+
+def _wait_in_place_of_task(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes], now_ms: int
+) -> None:
+    """List a trade whose own task is due in these holdings' queues, which are served next. Schedule its review."""
+    calendar = require_calendar(books, row.calendar)
+    note_delay(books, block, row.calendar, row.due_ms)
+    clear_entries(books, identifier, now_ms)
+    wait_on(books, replace(block, time_ms=now_ms), identifier, row, dict.fromkeys(holdings, 0))
+    for holding in holdings:
+        if (queue := queue_of(books, holding)) is not None:
+            set_turn(books, holding, queue, row.due_ms, row.due_ms, _STEPS_LENT)
+    review_ms = paced_review_ms(books, calendar, next_review_ms(books, calendar, row, now_ms, is_daily=True))
+    books.put(InstructionRow, identifier, with_due(books, identifier, row, DueKind.RECYCLE, review_ms))
+
+
+def retry_queued(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
+    """Scheduled task: tries a trade whose turn has come, as if its own task were due. The cost is that task's."""
+    if (queued := queued_trade(books, reference)) is None:
+        return 1
+    clear_entries(books, reference)
+    row, due_ms = require_instruction(books, reference), queued.retry_ms + 1
+    if row.due_kind == DueKind.CYCLE:
+        return 1
+    legs, carried = legs_of(books, reference), as_of_cut_off(books, block, row.calendar, due_ms)
+    if not (row.is_locked or row.holds) and gives_way(books, carried, reference, row, deliveries_of(legs)):
+        return row.leg_count
+
+    def attempt() -> int:
+        market = market_of(books, row.calendar)
+        if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
+            cost = _settle_between_cycles(books, carried, reference, row, market)
+            _wake_receivers(books, due_ms)
+            return cost
+        unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
+        books.put(InstructionRow, reference, due := replace(row, due_ms=due_ms))
+        if block.has(Gate.CLOSURES_KEEP_RANK) and market is None and is_postponed(books, block, reference, due):
+            enqueue(books, block, reference, due)  # Its day was closed after its turn had taken it off the lists.
+            return 1
+        return _attempt(settle, books, block, reference, due_ms)
+
+    return _unless_overtaking(attempt, books, block, reference, row, due_ms, is_retry=True)
+
+
+def _unless_overtaking(
+    attempt: Callable[[], int],
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    due_ms: int,
+    *,
+    is_retry: bool = False,
+) -> int:
+    """Make an attempt, and return its cost. If it may have overtaken stopped or paused trades, undo it and wait."""
+    if not books.scan_stored(Table.FAILS, StoppedTotal.prefix(), None, 1):
+        _set_recheck(books, identifier, 0)
+        return attempt()
+    carried = as_of_cut_off(books, block, row.calendar, due_ms)
+    before_ms, mark = recheck_before_ms(books, carried, identifier), books.savepoint()
+    queued = queued_trade(books, identifier) or QueuedTrade()
+    _set_recheck(books, identifier, 0)
+    cost = attempt()
+    stopped = overtaken_holdings(books, carried, before_ms)
+    paused = overtaken_pauses(books, carried, identifier, row, queued)
+    if not (stopped or paused) or open_day(require_calendar(books, row.calendar), carried.as_of_ms) is None:
+        return cost
+    books.roll_back_to(mark)
+    now, holdings = replace(block, time_ms=carried.as_of_ms), [*stopped, *paused]
+    if not is_retry:
+        _wait_in_place_of_task(books, block, identifier, row, holdings, now.time_ms)
+    if paused:
+        clear_entries(books, identifier, max(paused.values()))
+    if paused or is_retry:
+        wait_on(books, now, identifier, row, dict.fromkeys(holdings, 0))
+    _set_recheck(books, identifier, before_ms)
+    return cost + requeue_untried(books, now, stopped, before_ms)
+
+
+def _set_recheck(books: Books, identifier: bytes, time_ms: int) -> None:
+    if (queued := queued_trade(books, identifier)) is not None and queued.recheck_ms != time_ms:
+        books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, recheck_ms=time_ms))
+
+
+def _attempt(settle: Handler, books: Books, block: BlockContext, identifier: bytes, due_ms: int) -> int:
+    cost = settle(books, block, identifier)
+    cost += resolve_gridlock(books, block, identifier, due_ms)
+    _wake_receivers(books, due_ms)
+    return cost
+
+
+def _wake_receivers(books: Books, due_ms: int) -> None:
+    """Serve the holdings that this task has credited next, so that a chain settles in one block."""
+    for entry in books.report_entries:
+        if isinstance(entry, Movement) and entry.target and entry.target != entry.source:
+            wake_if_covered(books, entry.asset + entry.target, due_ms)
+
+
+def _settle_between_cycles(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
+) -> int:
+    """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
+    accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}
+    if not block.has(Gate.RECORDED_OBSTACLES):
+        if may_settle_gross(books, market, accounts) and (refusal := attempt_gross(books, block, identifier, row)):
+            list_between_cycles(books, block, identifier, row, refusal)
+        return row.leg_count
+    is_open = open_day(require_calendar(books, row.calendar), block.as_of_ms) is not None
+    is_left_to_cycle = not is_open or row.due_ms <= block.time_ms or row.expires_ms < block.as_of_ms
+    if is_left_to_cycle or has_defaulter(books, market, accounts):
+        return row.leg_count
+    if (refusal := attempt_gross(books, block, identifier, row)) is None:
+        return row.leg_count
+    removal = removal_of(books, identifier)
+    return row.leg_count + fail_after_part(books, block, identifier, row, refusal, removal=removal)

@@ -1,0 +1,83 @@
+"""The rules for partial settlement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.matching.linking import require_no_conflict
+from p2pledger.market.features.settlement.queue.listing import requeue, requeue_rest
+from p2pledger.market.features.settlement.rows import principal_of, require_participant, require_revocable
+from p2pledger.market.features.settlement.settling.finality import settle_part
+from p2pledger.market.features.settlement.settling.waking import requeue_all
+from p2pledger.market.features.settlement.timing.real_time import retry_in_real_time
+from p2pledger.market.features.settlement.trade.parts import PartialConsent, trade_of
+from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.primitives.market.fails import AllowPartial, SettlePart
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.reasons import Reason
+
+
+class AllowPartialRule:
+    """Allows or forbids partial settlement. A choice for one trade overrides one for a security, which overrides one
+    for all.
+
+    who may     any account owner
+    signed by   account
+    needs       a security, if a minimum quantity is given; if an instruction is named, it must be unlocked and have one
+                delivery, which the account delivers or receives
+    changes     the account's consent, also for trades that are open
+    refuses     not_permitted, unknown_asset, bad_part, unknown_instruction, retired, instruction_closed, irrevocable,
+                not_a_participant, not_matched
+    """
+
+    def must_sign(self, books: Books, operation: AllowPartial) -> Iterator[bytes]:
+        yield operation.account
+
+    def execute(self, books: Books, operation: AllowPartial, block: BlockContext) -> None:
+        permissions.require(books, block, operation.account, operation.code)
+        scope = operation.asset
+        if scope and require_asset(books, scope).kind is not AssetKind.SECURITY:
+            raise Refused(Reason.BAD_PART, f"{asset_text(scope)} is no security")
+        if operation.least and not scope:
+            raise Refused(Reason.BAD_PART, "a least quantity needs its asset")
+        if operation.instruction:
+            scope, row = principal_of(books, operation.instruction)
+            require_revocable(row)
+            if operation.account not in trade_of(books, scope, row, operation.asset).sides:
+                raise Refused(Reason.NOT_A_PARTICIPANT)
+            require_no_conflict(books, scope, row)
+            retry_in_real_time(books, block, scope, row)
+            if require_calendar(books, row.calendar).real_time:
+                requeue(books, block, scope)
+        elif operation.on:
+            requeue_all(books, block)
+        consent = PartialConsent(operation.on, operation.least)
+        books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)
+
+
+class SettlePartRule:
+    """Settles some units of a trade against their share of each payment, rounded down.
+
+    who may     a participant
+    signed by   by
+    needs       an unlocked instruction with one delivery; every side's consent to a part of this size; the requirements
+                of *settle*, for the part
+    changes     the part is a new instruction, settled and final; the original keeps the rest
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
+                bad_part, as *settle*
+    """
+
+    def must_sign(self, books: Books, operation: SettlePart) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: SettlePart, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        require_participant(books, identifier, operation.by)
+        require_revocable(row)
+        trade = trade_of(books, identifier, row, operation.asset)
+        settle_part(books, block, identifier, row, trade, operation.quantity, operation.code)
+        requeue_rest(books, block, identifier, trade.delivery)

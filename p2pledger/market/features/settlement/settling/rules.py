@@ -1,0 +1,91 @@
+"""The rules by which a participant locks or settles a trade."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.parties import has_role
+from p2pledger.market.features.settlement.queue.listing import free_units_needed
+from p2pledger.market.features.settlement.rows import principal_of, put_instruction, require_participant
+from p2pledger.market.features.settlement.settling.early_locks import require_earlier_trades_covered
+from p2pledger.market.features.settlement.settling.finality import settle_instruction
+from p2pledger.market.features.settlement.settling.locking import lock_instruction
+from p2pledger.market.features.settlement.timing.real_time import has_settled_early
+from p2pledger.market.features.settlement.unusual import charge_legs, note_settlement
+from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import LockInstruction, Settle
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.properties import Role
+
+
+class LockInstructionRule:
+    """Validates an instruction and reserves all of its units, which makes it irrevocable.
+
+    who may     a participant; a venue for its own instructions only
+    signed by   by, and agreed_by
+    needs       an accepted, matched instruction that all participants have affirmed and none holds; a cut-off that has
+                not passed; permission, venue and eligibility for every leg; enough free units of every deliverer;
+                from rules version 9 on, the signature of each deliverer whose trades with an earlier date need them
+    changes     the units move from free to settling; the time, rules version and calendar times are recorded;
+                settlement is scheduled. Nothing, if it has settled in a real-time market
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
+                bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, block_full,
+                the guards
+    """
+
+    def must_sign(self, books: Books, operation: LockInstruction) -> Iterator[bytes]:
+        yield operation.by
+        yield from operation.agreed_by
+
+    def execute(self, books: Books, operation: LockInstruction, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        _require_part(books, identifier, operation.by)
+        if has_settled_early(books, block, row):
+            return
+        if row.is_open and row.is_locked:
+            raise Refused(Reason.IRREVOCABLE)
+        taken = free_units_needed(books, identifier, row) if block.has(Gate.LOCKS_RESPECT_DATES) else {}
+        locked, _ = lock_instruction(books, block, identifier, row, operation.code)
+        put_instruction(books, identifier, locked)
+        require_earlier_trades_covered(books, block, operation, locked, taken)
+
+
+class SettleRule:
+    """Settles all legs of an instruction atomically, locking it first if necessary.
+
+    who may     a participant; a venue for its own instructions only
+    signed by   by
+    needs       the requirements of *lock_instruction*, unless it is locked; the market has opened on its settlement
+                date
+    changes     all units move to their receivers; the instruction is settled, and final. Nothing, if it has already
+                settled in a real-time market
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, as
+                *lock_instruction*, too_early, quarantined, the guard of regulatory orders
+    """
+
+    def must_sign(self, books: Books, operation: Settle) -> Iterator[bytes]:
+        yield operation.by
+
+    def execute(self, books: Books, operation: Settle, block: BlockContext) -> None:
+        permissions.require(books, block, operation.by, operation.code)
+        identifier, row = principal_of(books, operation.instruction)
+        _require_part(books, identifier, operation.by)
+        note_settlement(books, block, identifier, row)
+        if has_settled_early(books, block, row):
+            return
+        charge_legs(block.effort, row)
+        settle_instruction(books, block, identifier, row, operation.code)
+
+
+def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
+    """Refuse unless the account is a participant. A venue is one only in the instructions that it has sent."""
+    try:
+        require_participant(books, identifier, account)
+    except Refused as refusal:
+        if has_role(books, account, Role.VENUE):
+            raise Refused(refusal.reason, "venues settle trades of their own only") from None
+        raise

@@ -1,0 +1,343 @@
+"""The indexes by which an instruction finds its trade (docs/reference/protocol/sides.md).
+
+    kind | trade date (4) | firms and security (16) | common reference (16) | class (1) | instruction (32)
+    kind | trade date (4) | terms but cash (16) | class (1) | highest cash (8) | lowest cash (8) | instruction (32)
+
+A trade's class has a bit for each of the two firms that has no booking on it. A new side reads only the rows with its
+firm's bit, so any number of trades may share a reference or their terms. The constants below name the other classes.
+
+A row is deleted when its instruction is cancelled. Otherwise it outlives the instruction, until the duplicate window
+has passed its trade date.
+
+The core writes the same rows (``native/market/trade_keys.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain, islice
+from typing import Annotated, ClassVar, Final, NamedTuple
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
+from p2pledger.market.conditions.parties import KeyedAccount, holder_of, party_of
+from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
+from p2pledger.market.conditions.venues import venues_of
+from p2pledger.market.features.settlement.legs.charges import label_charges, principal_legs
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.trade.record import record_of
+from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
+from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.schemas import since
+
+SIDE: Final = 0
+"""By reference: a side, for a venue's later report."""
+BOTH_FIRMS: Final = 3
+ON_VENUE_TRADE: Final = 4
+"""By reference: a side that is linked to a venue's trade. It concerns only affirmations without a reference."""
+UNBOOKED: Final = (1, 2, BOTH_FIRMS)
+AWAITING_REPORT: Final = 4
+"""By terms, plus its firm's bit: a side without a reference that waits for its venue, or a side in doubt."""
+UNREPORTED: Final = 7
+"""By terms: the firms' own trade, which a venue may yet report."""
+MAX_CANDIDATES: Final = 64
+"""The limit on the instructions with one trade key that an operation reads."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyedInstruction(PartRow):
+    """A side or a trade under its trade key. ``legs`` are a trade's agreed ones, if it has others by now."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 177
+
+    legs: tuple[LegRow, ...] = ()
+    replaces_allocation: Annotated[bool, since(9)] = False
+    """Whether the side's trade has taken an allocation's place. It takes no second one."""
+
+
+@dataclass(frozen=True, slots=True)
+class MatchingUpgrade(PartRow):
+    """Marks the start of matching by firm. All fields are empty if the state had no instructions then.
+
+    Instructions from before ``height`` lack trade keys until a pass has listed them (``rekeying.py``). Meanwhile they
+    are sought for trade dates before ``day``.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 178
+
+    day: int = 0
+    height: int = 0
+    time_ms: int = 0
+    terms_height: Annotated[int, since(9)] = 0
+    """The height from which instructions are also listed by their terms; 0 before rules version 9."""
+
+
+class TradeKey(NamedTuple):
+    """The identity of a trade. ``firms`` are in ascending order; within one firm they are the two accounts."""
+
+    trade_day: int
+    firms: tuple[bytes, ...]
+    security: bytes
+    reference: str
+
+    @property
+    def group(self) -> bytes:
+        """The key prefix without the common reference."""
+        digest = tagged_hash(MATCHING_TAG, b"".join(self.firms) + self.security)
+        return min(self.trade_day, LAST_DAY).to_bytes(4) + digest[:16]
+
+    @property
+    def stem(self) -> bytes:
+        """The key prefix without ``unbooked``."""
+        return self.group + tagged_hash(MATCHING_TAG, self.reference.encode())[:16]
+
+    def prefix(self, unbooked: int) -> bytes:
+        return self.stem + bytes((unbooked,))
+
+    def row_key(self, unbooked: int, identifier: bytes) -> bytes:
+        return KeyedInstruction.key(self.prefix(unbooked), identifier)
+
+    def bit_of(self, books: Books, account: bytes) -> int:
+        """Return the bit of an account's firm: 1, 2, or 0 for a third party."""
+        firm = account if account in self.firms else holder_of(books, account)
+        return self.firms.index(firm) + 1 if firm in self.firms else 0
+
+
+class TermsKey(NamedTuple):
+    """The firms, security, direction, quantity and dates of a trade, as a key prefix, and its cash."""
+
+    group: bytes
+    cash: int
+    tolerance: int
+
+    def row_key(self, class_: int, identifier: bytes) -> bytes:
+        tolerance = 0 if class_ in UNBOOKED else self.tolerance
+        reach = min(self.cash + tolerance, U64_MAX).to_bytes(8) + max(self.cash - tolerance, 0).to_bytes(8)
+        return KeyedInstruction.key(self.group + bytes((class_,)) + reach, identifier)
+
+
+def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
+    principal = principal_legs(label_charges(books, legs, row.place_of_trade))
+    return figures_of(books, key, row.settle_day, principal, row.tolerance if row.origin is Origin.PARTY else 0)
+
+
+def figures_of(books: Books, key: TradeKey, settle_day: int, principal: Sequence[LegRow], tolerance: int) -> TermsKey:
+    delivered, cash = [0, 0], 0
+    for leg in principal:
+        if leg.asset == key.security:
+            delivered[key.bit_of(books, leg.giver) - 1] += leg.amount
+        else:
+            cash += leg.amount
+    numbers = b"".join(min(each, U64_MAX).to_bytes(8) for each in (settle_day, *delivered))
+    digest = tagged_hash(MATCHING_TAG, b"".join(key.firms) + key.security + numbers)
+    return TermsKey(min(key.trade_day, LAST_DAY).to_bytes(4) + digest[:16], min(cash, U64_MAX), tolerance)
+
+
+def key_of_legs(books: Books, legs: Sequence[LegRow], trade_day: int, reference: str) -> TradeKey | None:
+    """Return the trade key of legs that deliver one security between two firms; None for any others."""
+    keys = set()
+    for leg in legs:
+        if require_asset(books, leg.asset).kind is AssetKind.SECURITY:
+            ends = holder_of(books, leg.giver), holder_of(books, leg.taker)
+            if ends[0] == ends[1]:
+                ends = leg.giver, leg.taker
+            keys.add(TradeKey(trade_day, tuple(sorted({*ends})), leg.asset, reference))
+    return keys.pop() if len(keys) == 1 else None
+
+
+def key_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
+    """Return the trade key of an instruction or pair; None unless it has a common reference and a subject."""
+    return subject_of(books, identifier, row) if reference_of(books, row) else None
+
+
+def subject_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey | None:
+    """Return an instruction's trade key, even if it has no common reference.
+
+    Return None unless it is a small delivery of one security between two firms, sent by one of them or by a venue.
+    """
+    if row.leg_count > LEGS_IN_BASE_COST:
+        return None
+    legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)
+    key = key_of_legs(books, legs, row.trade_day, reference_of(books, row))
+    return key if key and (row.origin is Origin.VENUE or key.bit_of(books, row.by)) else None
+
+
+def reference_of(books: Books, row: InstructionRow) -> str:
+    return row.reference or (require_instruction(books, row.pair).reference if row.pair else "")
+
+
+def listed(books: Books, key: TradeKey, *classes: int, only: bytes = b"") -> list[tuple[bytes, KeyedInstruction]]:
+    """Return the first instructions of these classes with a trade key, or ``only`` that one."""
+    scans = (books.rows(KeyedInstruction, KeyedInstruction.prefix(key.prefix(each) + only)) for each in classes)
+    return [(row_key[38:70], row) for row_key, row in islice(chain.from_iterable(scans), MAX_CANDIDATES)]
+
+
+def has_listings(books: Books, trade_day: int) -> bool:
+    """Return whether anything is listed for a trade date. If not, a search need not compute its ``TermsKey``."""
+    return books.has_rows(KeyedInstruction, KeyedInstruction.prefix(min(trade_day, LAST_DAY).to_bytes(4)))
+
+
+def with_equal_terms(books: Books, terms: TermsKey, *classes: int) -> list[tuple[bytes, KeyedInstruction]]:
+    """Return the first instructions of these classes whose cash is within reach of these terms."""
+    return [(row_key[38:70], row) for each in classes for row_key, row in _near(books, terms, each)]
+
+
+def _near(books: Books, terms: TermsKey, class_: int) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    prefix, lowest = KeyedInstruction.prefix(terms.group + bytes((class_,))), terms.cash - terms.tolerance
+    after = (prefix + (lowest - 1).to_bytes(8)).ljust(PART_KEY_WIDTH, b"\xff") if lowest > 0 else None
+    for row_key, row in islice(books.rows(KeyedInstruction, prefix, after), MAX_CANDIDATES):
+        if int.from_bytes(row_key[30:38]) <= terms.cash + terms.tolerance:
+            yield row_key, row
+        elif class_ in UNBOOKED:  # These have no tolerance, so the rest is further away.
+            return
+
+
+def unbooked_trades(books: Books, key: TradeKey, bit: int) -> Iterator[bytes]:
+    """Yield some trades that lack a firm's booking, and differ from a trade key at most in the common reference."""
+    rows = islice(books.rows(KeyedInstruction, KeyedInstruction.prefix(key.group)), MAX_CANDIDATES)
+    return (row_key[38:70] for row_key, _ in rows if row_key[37] & bit)
+
+
+def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
+    """Return the bits of the firms that have no booking on a trade."""
+    rows = (trade, *(require_instruction(books, follower) for follower in trade.followers))
+    senders = [row.by for row in rows if row.is_side]
+    if len(senders) == 1:
+        return BOTH_FIRMS & ~key.bit_of(books, senders[0])
+    return 0 if senders else BOTH_FIRMS
+
+
+def list_side(books: Books, key: TradeKey, identifier: bytes, origin: Origin = Origin.PARTY) -> None:
+    """List a side. ``origin`` is that of its trade."""
+    books.put(KeyedInstruction, key.row_key(SIDE, identifier), None)
+    _put_listing(books, key, key.row_key(ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier))
+
+
+def _put_listing(books: Books, key: TradeKey, row_key: bytes, legs: Sequence[LegRow] = ()) -> None:
+    books.put(KeyedInstruction, row_key, KeyedInstruction(tuple(legs)))
+    for firm in key.firms:
+        if party_of(books, firm) is None and books.row(KeyedAccount, KeyedAccount.key(firm)) is None:
+            books.put(KeyedAccount, KeyedAccount.key(firm), KeyedAccount())
+
+
+def charge(block: BlockContext, work: int) -> None:
+    """Charge for reading listed instructions, which the core leaves to Python."""
+    block.effort.note(SlowPath.LISTED_TRADE)
+    if not block.effort.has_room(work):
+        raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
+    block.effort.add(work)
+
+
+def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes, KeyedInstruction] | None:
+    """Return the key and row under which a trade is listed, if it lacks a booking."""
+    for unbooked in UNBOOKED:
+        row_key = key.row_key(unbooked, identifier)
+        if (row := books.row(KeyedInstruction, row_key)) is not None:
+            return row_key, row
+    return None
+
+
+def list_trade(
+    books: Books, key: TradeKey, identifier: bytes, trade: InstructionRow, legs: Sequence[LegRow] = ()
+) -> None:
+    """List a trade for the firms that have no booking on it. ``legs`` are those of its former listing."""
+    if unbooked := unbooked_firms(books, key, trade):
+        _put_listing(books, key, key.row_key(unbooked, identifier), legs or agreed_legs(books, identifier, trade))
+
+
+def list_by_terms(
+    books: Books,
+    key: TradeKey,
+    identifier: bytes,
+    trade: InstructionRow,
+    kept: Sequence[LegRow] = (),
+    *,
+    is_reported: bool = False,
+) -> None:
+    """List a trade by its terms, if anybody may seek it. ``kept`` are the legs of its former listing.
+
+    Sides seek a venue's trade, or another that ``is_reported``. Reports seek the firms' own trades.
+    """
+    class_ = 0
+    if is_reported or trade.origin is Origin.VENUE:
+        class_ = unbooked_firms(books, key, trade)
+    elif not trade.venue and any(venues_of(books, key.security)):
+        class_ = 0 if all(side.otc for side in record_of(books, identifier, trade).sides) else UNREPORTED
+    if class_:
+        kept = kept or agreed_legs(books, identifier, trade)
+        terms = terms_key(books, key, trade, kept or legs_of(books, identifier))
+        _put_listing(books, key, terms.row_key(class_, identifier), kept)
+
+
+def list_side_by_terms(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow) -> None:
+    terms = terms_key(books, key, side, legs_of(books, identifier))
+    _put_listing(books, key, terms.row_key(AWAITING_REPORT + key.bit_of(books, side.by), identifier))
+
+
+def unlist_by_terms(books: Books, terms: TermsKey, identifier: bytes, *classes: int) -> KeyedInstruction | None:
+    """Delete an instruction's row in one of these classes, and return it."""
+    if (found := find_by_terms(books, terms, identifier, classes)) is None:
+        return None
+    books.put(KeyedInstruction, found[0], None)
+    return found[1]
+
+
+def find_by_terms(
+    books: Books, terms: TermsKey, identifier: bytes, classes: Sequence[int] = range(1, UNREPORTED + 1)
+) -> tuple[bytes, KeyedInstruction] | None:
+    if not books.has_rows(KeyedInstruction, KeyedInstruction.prefix(terms.group)):
+        return None
+    for row_key in (terms.row_key(each, identifier) for each in classes):
+        if (row := books.row(KeyedInstruction, row_key)) is not None:
+            return row_key, row
+    near = _near(books, terms, UNREPORTED) if UNREPORTED in classes else ()  # A report's cash may differ from a pair's.
+    return next((found for found in near if found[0][38:70] == identifier), None)
+
+
+def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    """Yield a trade's row by its reference, and a trade's or a side's row by its present terms."""
+    if (key := key_of(books, identifier, row)) and (found := find_listing(books, key, identifier)):
+        yield found
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
+    key = subject_of(books, identifier, row) if upgrade and upgrade.terms_height else None
+    if key and has_listings(books, key.trade_day):
+        terms = terms_key(books, key, row, agreed_legs(books, identifier, row) or legs_of(books, identifier))
+        if found := find_by_terms(books, terms, identifier):
+            yield found
+
+
+def keep_agreed_legs(books: Books, identifier: bytes, trade: InstructionRow) -> None:
+    """Store a listed trade's legs before a part or a transformation first changes them."""
+    if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
+        return
+    for row_key, listing in _listings(books, identifier, trade):
+        if not listing.legs:
+            books.put(KeyedInstruction, row_key, replace(listing, legs=tuple(legs_of(books, identifier))))
+
+
+def unlist(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Delete the rows of an instruction and its followers, so that its reference and terms can name another trade."""
+    for row_key, _ in _listings(books, identifier, row):
+        books.put(KeyedInstruction, row_key, None)
+    if key := key_of(books, identifier, row):
+        for side in (identifier, *row.followers):
+            books.put(KeyedInstruction, key.row_key(ON_VENUE_TRADE if row.origin is Origin.VENUE else SIDE, side), None)
+
+
+def forget_trade_keys(branch: core.Branch, limit: int) -> None:
+    """Delete up to ``limit`` rows of the oldest trade date, if that is before the duplicate window."""
+    for oldest, _ in branch.scan(KeyedInstruction.table, KeyedInstruction.prefix(), limit=1):
+        if int.from_bytes(oldest[1:5]) < horizon_day(Books(branch)):
+            branch.delete_prefix(KeyedInstruction.table, oldest[:5], limit)
