@@ -32,7 +32,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import NO_TASKS_RUN, Fault, ScheduledTasksResult
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.catalogue import CATALOGUE, HANDLERS
+from p2pledger.market.catalogue import CATALOGUE, HANDLERS, run_hooks_before_tasks
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue, require_action
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.reorganisations import (
@@ -53,8 +53,6 @@ from p2pledger.market.features.faults.parties import parties_of
 from p2pledger.market.features.governance import progress
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.settlement.legacy.reindexing import schedule_reindexing
-from p2pledger.market.features.settlement.legacy.unmatched_review import schedule_review
 from p2pledger.market.features.settlement.matching.rekeying import begin_matching_upgrade, begin_terms_upgrade
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
@@ -125,8 +123,7 @@ def _run_tasks(branch: core.Branch, block: BlockContext, in_bulk: bool) -> Sched
     waited_since_ms = next_due_ms(branch)  # Before this block schedules tasks at earlier times.
     run.open_block()
     books = Books(branch)
-    schedule_reindexing(books, block)
-    schedule_review(books, block)
+    run_hooks_before_tasks(books, block)
     if not books.is_empty(Table.ORDERS_OVER):
         begin_summing(books, block)  # For orders of an earlier rules version.
     books.post(branch)

@@ -10,9 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger.engine.ledger.books import Readable
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.feature import Catalogue, Entry, Feature
+from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import resolve_lazy_imports
 from p2pledger.primitives.garbage import bulk_import
 lazy from p2pledger.market.features.accounts.feature import ACCOUNTS
@@ -51,6 +54,9 @@ lazy from p2pledger.market.features.restrictions.feature import RESTRICTIONS
 lazy from p2pledger.market.features.retention.feature import RETENTION
 lazy from p2pledger.market.features.rscoin.feature import RSCOIN
 lazy from p2pledger.market.features.settlement.feature import SETTLEMENT
+lazy from p2pledger.market.features.settlement.legacy.reindexing import schedule_reindexing
+lazy from p2pledger.market.features.settlement.legacy.reviews import schedule_retries
+lazy from p2pledger.market.features.settlement.legacy.unmatched_review import schedule_review
 lazy from p2pledger.market.features.validators.feature import VALIDATORS
 
 CATALOGUE: Final = Catalogue(
@@ -108,6 +114,20 @@ HANDLERS: Final = CATALOGUE.handlers
 """The handler of each kind of scheduled task."""
 
 encumbrancer_of: Final = CATALOGUE.encumbrancer_of
+
+
+def run_hooks_before_tasks(books: Books, block: BlockContext) -> None:
+    """Schedule the tasks that bring the rows of earlier rules versions up to date."""
+    if block.has(Gate.ORDERED_MATCHING):
+        schedule_reindexing(books, block)
+    if block.has(Gate.UNMATCHED_WAIT_IS_LIMITED):
+        schedule_review(books, block)
+
+
+def run_hooks_after_transactions(books: Books, block: BlockContext, parent: core.Version, branch: core.Branch) -> None:
+    """Schedule the retries of rules versions 5 to 7. Their lists of failing trades outlast an upgrade."""
+    if not books.is_empty(Table.FAILS):
+        schedule_retries(books, block, parent, branch)
 
 
 def load_market() -> None:

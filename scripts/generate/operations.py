@@ -103,7 +103,7 @@ def headings(rule: object) -> dict[str, str]:
     """What the docstring of a rule says under each heading."""
     found: dict[str, str] = {}
     heading = ""
-    for line in cleandoc(type(rule).__doc__ or "").split("\n"):
+    for line in cleandoc(rule.__doc__ or "").split("\n"):
         match = re.match(r"^(\w+(?: \w+)?) {2,}(\S.*)", line)
         if match and match[1] in HEADINGS:
             heading = match[1]

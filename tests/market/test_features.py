@@ -91,7 +91,7 @@ def test_each_row_has_one_feature_and_its_own_keys():
 @each_feature
 def test_a_feature_keeps_its_rules_tasks_and_views_in_its_folder(feature):
     parts = [
-        *map(type, feature.rules.values()),
+        *(type(getattr(each, "current", each)) for each in feature.rules.values()),
         *(getattr(each, "func", each) for each in feature.scheduled_tasks.values()),
     ]
     parts = [inspect.unwrap(part) for part in (*parts, *(view.respond for view in feature.views))]

@@ -16,15 +16,18 @@ import pytest
 from tests.source.modules import PACKAGE, REPOSITORY, imports, modules, parsed
 
 ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
+SETTLEMENT = "p2pledger.market.features.settlement"
 
 LAYERS = {
     "": "_reference < _core < core < primitives < engine < market < client < cluster < oversight"
     " < services < lab < sync validation < aio application gossip pytest_plugin < replication < cli < __main__ server",
     "engine": "forking interruption system < ledger consensus storage signers < application < node < network"
     " < directory rpc < gossip server",
-    "market": "gas steps securities slow_paths < rule < holdings contracts < conditions containment < move reading"
-    " < feature < features < catalogue < sweep overview < agenda < execution history < serving proofs < index"
-    " < application",
+    "market": "gas steps securities slow_paths < rule < holdings contracts versioned < conditions containment"
+    " < move reading < feature < features < catalogue < sweep overview < agenda < execution history < serving proofs"
+    " < index < application",
+    "market.features.settlement": "rows < legs timing < credit < trade < queue < fails unusual < actions indexes"
+    " < search < upgrades < lifecycle < matching < entry settling < legacy < versions < views < feature",
     "client": "programs risks < api < light < confidential replica < access",
     "oversight": "reports < contract_texts data pfmi < verification",
     "services": (
@@ -45,6 +48,10 @@ FORBIDDEN = {
     "lab.sim": "client cluster",
 }
 """Package -> what it must not import, although it is below."""
+
+SELECTS_FROZEN_RULES = re.compile(r"market\.catalogue|market\.features\.\w+\.(feature|versions)")
+"""The modules that may import a feature's ``legacy`` folder or ``legacy_*`` files, apart from other such code."""
+FROZEN_RULES = re.compile(r"market\.features\.\w+\.legacy.*")
 
 PURE = (
     "primitives engine.ledger engine.consensus engine.node engine.network market"
@@ -102,6 +109,7 @@ def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     if unknown := [part for outer, part in parts.items() if part not in ranks(outer)]:
         return [f"{place}:1: {unknown[0]!r} is in no layer; give it a place in tests/source/test_layers.py"]
     forbidden = " ".join(below for above, below in FORBIDDEN.items() if is_within(own, above))
+    may_import_frozen_rules = SELECTS_FROZEN_RULES.fullmatch(own) or FROZEN_RULES.fullmatch(own)
     faults = []
     for found in imports(parsed(path), package):
         where, (root, _, module) = f"{place}:{found.line}", found.module.partition(".")
@@ -113,6 +121,9 @@ def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
             faults.append(f"{where}: imports from the package root, which knows all layers; name the module itself")
         elif is_within(module, forbidden):
             faults.append(f"{where}: {own} must not import {module}")
+        elif FROZEN_RULES.fullmatch(module) and not may_import_frozen_rules:
+            faults.append(f"{where}: imports frozen rules; select them in the feature's declaration")
+            continue
         for outer, part in parts.items() if root else ():
             other, rank = part_of(module, outer), ranks(outer)
             if other not in ("", part) and rank.get(other, len(rank)) >= rank[part]:
@@ -242,6 +253,12 @@ def package(tmp_path: Path) -> Path:
         ("engine/server/a.py", "import p2pledger.client.api", "engine imports client.api"),
         ("market/conditions/a.py", "from p2pledger.market import move", "conditions imports market.move"),
         ("market/features/a.py", "def f():\n    import p2pledger.market.catalogue", "imports market.catalogue"),
+        ("market/features/settlement/queue/a.py", f"import {SETTLEMENT}.entry.legs", "queue imports market.features"),
+        ("market/features/settlement/loose.py", "", "'loose' is in no layer"),
+        ("market/features/settlement/entry/a.py", f"import {SETTLEMENT}.legacy.placing", "imports frozen rules"),
+        ("market/features/settlement/views/a.py", f"import {SETTLEMENT}.legacy.placing", "imports frozen rules"),
+        ("market/features/repo/a.py", "import p2pledger.market.features.repo.legacy_margin", "imports frozen rules"),
+        ("market/agenda.py", f"lazy from {SETTLEMENT}.legacy.reviews import f", "imports frozen rules"),
         ("market/stalls/a.py", "", "'stalls' is in no layer"),
         ("client/api/a.py", "from p2pledger.engine.network import peer", "must not import engine.network.peer"),
         ("client/api/a.py", "from p2pledger.market.move import move", "must not import market.move"),
@@ -266,6 +283,8 @@ def test_an_import_upwards_or_sideways_is_named(package: Path, file: str, source
     [
         ("engine/node/a.py", "from p2pledger import core\nfrom p2pledger.engine.node import pool\nimport msgpack"),
         ("market/features/a.py", "from p2pledger.market.features.b import f\nfrom p2pledger.market.move import move"),
+        ("market/features/settlement/legacy/a.py", f"import {SETTLEMENT}.entry.legs, {SETTLEMENT}.legacy.placing"),
+        ("market/features/settlement/versions.py", f"import {SETTLEMENT}.legacy.placing"),
         ("client/api/a.py", "from p2pledger.engine.network import transport"),
         ("cli/a.py", "from p2pledger import __version__\nimport p2pledger.lab.sim.world"),
     ],

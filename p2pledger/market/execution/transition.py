@@ -60,7 +60,7 @@ from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rules_in_force import require_known_version
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
-from p2pledger.market.catalogue import CATALOGUE, RULES, load_market
+from p2pledger.market.catalogue import CATALOGUE, RULES, load_market, run_hooks_after_transactions
 from p2pledger.market.conditions.amendments import apply_guarded
 from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
@@ -93,7 +93,6 @@ from p2pledger.market.features.idempotency.rules import check_key, forget_keys, 
 from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
-from p2pledger.market.features.settlement.legacy.reviews import schedule_retries
 from p2pledger.market.features.settlement.settling.waking import wake_queues
 from p2pledger.market.features.settlement.trade.trade_keys import forget_trade_keys
 from p2pledger.market.features.validators.elastic import count_block
@@ -293,7 +292,7 @@ def _execute(
             all_codes.append(bytes(codes))
             done += columns.count
         last = Books(branch)
-        schedule_retries(last, block, parent, branch)
+        run_hooks_after_transactions(last, block, parent, branch)
         if not is_stopped(branch):
             note_backdated(last, block, next_due_ms(branch))
         last.post(branch)

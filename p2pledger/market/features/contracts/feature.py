@@ -13,7 +13,7 @@ from p2pledger.market.feature import (
     Identified,
     View,
 )
-from p2pledger.market.features.contracts import indexes, margin, reports, rules, views
+from p2pledger.market.features.contracts import indexes, legacy_margin, margin, reports, rules, views
 from p2pledger.market.features.contracts.causes import CAUSES
 from p2pledger.market.features.contracts.execution import execute_contract
 from p2pledger.market.features.contracts.invariants import check_contracts
@@ -30,6 +30,8 @@ from p2pledger.market.features.contracts.rows import (
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Visibility
+from p2pledger.market.versioned import by_version
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
@@ -41,7 +43,10 @@ CONTRACTS: Final = Feature(
     name="contracts",
     rows=(ContractRow, ContractOf, LateReceipt, Pledged, PublishedValue, MarginRow, PublishedPairs),
     rules={**rules.RULES, **margin.RULES},
-    scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
+    scheduled_tasks={
+        DueKind.CONTRACT: execute_contract,
+        DueKind.MARGIN: by_version(margin.call_margin, before={Gate.MARGIN_CALLS: legacy_margin.call_margin}),
+    },
     views=(
         View("contracts", views.contracts, (Account("party"),), Visibility.OWN),
         View("contracts_page", views.contracts_page, (Account("party"), CURSOR), Visibility.OWN),

@@ -9,6 +9,7 @@ from p2pledger.market.features.contracts.close_out import valuation_of, value_of
 from p2pledger.market.features.contracts.collateral import collateral_of, give_back, is_short_of_margin
 from p2pledger.market.features.contracts.forfeiture import close_out, exposure_of
 from p2pledger.market.features.contracts.lateness import outage_ms
+from p2pledger.market.features.contracts.margin import load_margin, value_margin
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Owed, wake_margin
 from p2pledger.market.features.contracts.terms import RETRY_MS, calendar_of, end_of
 from p2pledger.market.rule import BlockContext
@@ -16,6 +17,12 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
+
+
+def call_margin(books: Books, block: BlockContext, reference: bytes) -> int:
+    """Scheduled task: values a contract and adjusts its collateral."""
+    row, margin = load_margin(books, reference)
+    return value_margin(books, block, row, postpone_default(books, block, margin), replace_call)
 
 
 def postpone_default(books: Books, block: BlockContext, margin: MarginRow) -> MarginRow:

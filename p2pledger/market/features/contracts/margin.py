@@ -16,7 +16,7 @@ moves and no party defaults.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final
@@ -36,7 +36,6 @@ from p2pledger.market.conditions.valuation import Valuation, is_haircut
 from p2pledger.market.contracts.moments import DAY, day_of
 from p2pledger.market.contracts.running import Contract
 from p2pledger.market.contracts.terms import Terms
-from p2pledger.market.features.contracts import legacy_margin
 from p2pledger.market.features.contracts.close_out import valuation_of, value_of, wind_up
 from p2pledger.market.features.contracts.collateral import collateral_of, give_back, is_short_of_margin
 from p2pledger.market.features.contracts.lateness import (
@@ -59,7 +58,6 @@ from p2pledger.market.features.contracts.terms import (
     faults_of_terms,
 )
 from p2pledger.market.rule import BlockContext, Refused, Rule, require_asset
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -115,12 +113,24 @@ class AgreeMarginRule:
 
 def call_margin(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: values a contract and adjusts its collateral."""
+    row, margin = load_margin(books, reference)
+    return value_margin(books, block, row, _postpone(books, block, row, margin), _adjust)
+
+
+def load_margin(books: Books, reference: bytes) -> tuple[ContractRow, MarginRow]:
     row, margin = require_contract(books, reference), books.row(MarginRow, MarginRow.key(reference))
     assert margin is not None, "margin is due that nobody has agreed on"
-    if block.has(Gate.MARGIN_CALLS):
-        margin, adjust = _postpone(books, block, row, margin), _adjust
-    else:
-        margin, adjust = legacy_margin.postpone_default(books, block, margin), legacy_margin.replace_call
+    return row, margin
+
+
+def value_margin(
+    books: Books,
+    block: BlockContext,
+    row: ContractRow,
+    margin: MarginRow,
+    adjust: Callable[[Books, BlockContext, ContractRow, MarginRow, Contract], None],
+) -> int:
+    """Adjust a contract's collateral, or try again later if it cannot be valued. Return the cost."""
     contract, mark = None, books.savepoint()
     try:
         contract = row.contract(books, block)

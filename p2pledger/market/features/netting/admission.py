@@ -52,6 +52,7 @@ from p2pledger.market.features.settlement.settling.locking import as_locked
 from p2pledger.market.features.settlement.settling.validation import validate_instruction
 from p2pledger.market.features.settlement.timing.closures import moved_on
 from p2pledger.market.features.settlement.trade.obstacles import LegRefused
+from p2pledger.market.features.settlement.versions import RECORD_FAILURE
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, postpone
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
@@ -144,7 +145,7 @@ def _admit(cycle: Cycle, context: BlockContext, trade: PrincipalTrade) -> None:
     stored = require_instruction(books, trade.identifier)
     if (later := renewed(books, cycle.block, cycle.market, trade._replace(row=stored))) != stored:
         put_instruction(books, trade.identifier, later)
-    settle_due(books, cycle.block, trade.identifier)
+    settle_due(books, cycle.block, trade.identifier, RECORD_FAILURE)
 
 
 def novate_in(cycle: Cycle, trade: PrincipalTrade, failing: Collection[bytes]) -> dict[bytes, PrincipalTrade]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.netting.closing import settle_or_net
 from p2pledger.market.features.settlement.settling.in_turn import retry_queued, settle_in_turn
+from p2pledger.market.features.settlement.versions import RETRY_NETTED
 from p2pledger.market.rule import BlockContext
 
 
@@ -15,4 +16,4 @@ def attempt_due(books: Books, block: BlockContext, reference: bytes) -> int:
 
 def attempt_queued(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: the attempt of a trade whose turn in the queue has come."""
-    return retry_queued(settle_or_net, books, block, reference)
+    return retry_queued(settle_or_net, RETRY_NETTED, books, block, reference)

@@ -57,6 +57,7 @@ from p2pledger.market.features.settlement.timing.closures import is_postponed, m
 from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, note_delay
 from p2pledger.market.features.settlement.trade.added_charges import pay_or_owe_charges
 from p2pledger.market.features.settlement.trade.obstacles import CycleRefused
+from p2pledger.market.features.settlement.versions import RECORD_FAILURE
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, Postponed, schedule
@@ -80,7 +81,7 @@ def settle_or_net(books: Books, block: BlockContext, reference: bytes) -> int:
     row = books.row(InstructionRow, reference)
     market = None if row is None or row.is_locked or not row.is_open else market_of(books, row.calendar)
     if row is None or market is None:
-        return settle_due(books, block, reference)
+        return settle_due(books, block, reference, RECORD_FAILURE)
     if is_postponed(books, block, reference, row):
         return 1
     cycle = Cycle(books, block, market)
@@ -96,8 +97,8 @@ def settle_or_net(books: Books, block: BlockContext, reference: bytes) -> int:
         if close_out(books, block, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
         if block.has(Gate.RECORDED_OBSTACLES):
-            return settle_due(books, block, reference, partial(attempt_with_credit, market))
-    return settle_due(books, block, reference)
+            return settle_due(books, block, reference, RECORD_FAILURE, partial(attempt_with_credit, market))
+    return settle_due(books, block, reference, RECORD_FAILURE)
 
 
 def close_cycle(books: Books, block: BlockContext, reference: bytes) -> int:
@@ -346,7 +347,9 @@ def _confirm(cycle: Cycle) -> None:
             )
             note_delay(books, block, row.calendar, cycle.row.due_ms)
             attempted = as_of_cut_off(books, block, row.calendar, cycle.row.closing.time_ms)
-            cycle.cost += fail_after_part(books, attempted, identifier, row, _refusal(cycle, entry, legs))
+            cycle.cost += fail_after_part(
+                books, attempted, identifier, row, _refusal(cycle, entry, legs), RECORD_FAILURE
+            )
             if block.has(Gate.RECORDED_OBSTACLES):
                 _retry_if_funded(books, attempted, identifier, entry.legs[entry.short_leg])
         else:

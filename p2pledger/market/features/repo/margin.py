@@ -7,7 +7,7 @@ defaults. ``Prices.value`` deals with a security that has no fresh price, and th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -24,7 +24,6 @@ from p2pledger.market.features.repo.cover import Prices, margin_needed
 from p2pledger.market.features.repo.deadlines import retry_ms
 from p2pledger.market.features.repo.delivery import Delivery
 from p2pledger.market.features.repo.income import actions_on, current_repos
-from p2pledger.market.features.repo.legacy_margin import replace_call
 from p2pledger.market.features.repo.legs import release_idle_margin
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
@@ -45,7 +44,11 @@ _COST: Final = 4
 """The base cost of a valuation in settled legs. Each repo, debt and corporate action that it reads adds one."""
 
 
-def value_agreement(books: Books, block: BlockContext, reference: bytes) -> int:
+type UpdateCalls = Callable[[Books, BlockContext, AgreementRow, Sequence[RepoRow]], AgreementRow]
+"""``update_calls``, or its frozen predecessor."""
+
+
+def value_agreement(update: UpdateCalls, books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: records income, and makes, renews or drops the margin call."""
     row, delivery = require_agreement(books, reference), Delivery()
     if row.net_payer or release_idle_margin(books, reference, delivery):
@@ -56,7 +59,6 @@ def value_agreement(books: Books, block: BlockContext, reference: bytes) -> int:
     repos, calendar = current_repos(books, block, reference), calendar_under(books, reference)
     today = calendar.day_of(block.time_ms)
     if calendar.is_business_day(today) and (row.called or block.time_ms >= calendar.settlement_ms(today)):
-        update = _update_calls if block.has(Gate.MARGIN_CALLS) else replace_call
         row = update(books, block, row, repos)
     # It wakes on closed days too: the issuer of the collateral may pay by another calendar.
     actions = [action for listed in actions_on(books, repos).values() for action in listed]
@@ -69,7 +71,7 @@ def value_agreement(books: Books, block: BlockContext, reference: bytes) -> int:
     return _COST + len(repos) + len(actions) + len(debts_under(books, reference))
 
 
-def _update_calls(books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
+def update_calls(books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:
     terms, prices = row.terms, Prices(books, block, row.terms)
     debtor, missing = margin_needed(prices, row, repos)
     calendar, now_ms = calendar_under(books, terms.id), block.time_ms

@@ -31,7 +31,6 @@ from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffB
 from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty
-from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
 from p2pledger.market.features.settlement.legacy.retries import retry_funded
 from p2pledger.market.features.settlement.legacy.reviews import Review, review_fails
 from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
@@ -47,7 +46,7 @@ from p2pledger.market.features.settlement.lifecycle.reorganisation import FOLLOW
 from p2pledger.market.features.settlement.lifecycle.retention import RETENTIONS
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides, forget_affirmed
-from p2pledger.market.features.settlement.matching.rekeying import place_again, rekey_instructions
+from p2pledger.market.features.settlement.matching.rekeying import place_again
 from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
 from p2pledger.market.features.settlement.queue.serving import serve_queue
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, receivers_of
@@ -61,7 +60,7 @@ from p2pledger.market.features.settlement.trade.obstacles import Obstacle
 from p2pledger.market.features.settlement.trade.parts import Allocator, PartialConsent, Pieces
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction, MatchingUpgrade
 from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
-from p2pledger.market.features.settlement.versions import RULES
+from p2pledger.market.features.settlement.versions import REKEY_INSTRUCTIONS, RULES, search_or_reindex
 from p2pledger.market.features.settlement.views import breaks, reports
 from p2pledger.market.features.settlement.views import instruction_views as views
 from p2pledger.market.features.settlement.views import penalties as fail_views
@@ -120,10 +119,10 @@ SETTLEMENT: Final = Feature(
         DueKind.RETRY_FUNDED: retry_funded,
         DueKind.REVIEW_FAILS: review_fails,
         DueKind.WATCH_CUT_OFF: close_day,
-        DueKind.REINDEX_UNMATCHED: reindex_unmatched,
+        DueKind.REINDEX_UNMATCHED: search_or_reindex,
         DueKind.UNAFFIRMED_TIMEOUT: time_out_unaffirmed,
         DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
-        DueKind.REKEY_INSTRUCTIONS: rekey_instructions,
+        DueKind.REKEY_INSTRUCTIONS: REKEY_INSTRUCTIONS,
         DueKind.PLACE_AGAIN: place_again,
         DueKind.REJECTION_EXPIRY: expire_rejection,
         DueKind.REVIEW_UNMATCHED: review_unmatched,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
@@ -48,6 +48,9 @@ from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Ori
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
+type MatchAffirmed = Callable[[Books, BlockContext, bytes, InstructionRow, bool], None]
+"""``match_affirmed``, or its frozen predecessor."""
+
 
 class AffirmRule:
     """Affirms all legs of an instruction for one account. It is idempotent.
@@ -62,6 +65,9 @@ class AffirmRule:
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
                 bad_legs, bad_netting, expelled, over_limit, ambiguous_affirmation, bad_value_date
     """
+
+    def __init__(self, match: MatchAffirmed = match_affirmed) -> None:
+        self._match = match
 
     def must_sign(self, books: Books, operation: Affirm) -> Iterator[bytes]:
         yield operation.account
@@ -95,7 +101,7 @@ class AffirmRule:
         elif not row.counterparty:
             match_if_all_agree(books, block, identifier, row, operation.account)
         elif operation.account == row.counterparty:
-            match_affirmed(books, block, identifier, row, is_separate=operation.separate)
+            self._match(books, block, identifier, row, operation.separate)
         else:
             put_instruction(books, identifier, row)
 

@@ -12,7 +12,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.entry.dates import require_before_cut_off, require_timely
 from p2pledger.market.features.settlement.entry.instructing import begin_instruction
-from p2pledger.market.features.settlement.entry.legs import take_legs
+from p2pledger.market.features.settlement.entry.legs import Place, place_accepted, take_legs
 from p2pledger.market.features.settlement.lifecycle.ending import close
 from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm, take_back_holds
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
@@ -57,6 +57,9 @@ class CorrectInstructionRule:
                 self_trade, unknown_account, unknown_asset, over_limit; for a side: bad_netting, cycle_closed,
                 irrevocable
     """
+
+    def __init__(self, place: Place = place_accepted) -> None:
+        self._place = place
 
     def must_sign(self, books: Books, operation: CorrectInstruction) -> Iterator[bytes]:
         yield operation.by
@@ -103,7 +106,7 @@ class CorrectInstructionRule:
         row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
         row = replace(row, first_trade_day=old.first_trade_day or old.trade_day)
         is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
-        take_legs(books, block, identifier, row, legs, is_changed=is_changed)
+        take_legs(books, block, identifier, row, legs, self._place, is_changed=is_changed)
         require_before_cut_off(books, block, identifier, restated)
         if not keeps_place:
             require_timely(books, block, identifier, restated)

@@ -18,7 +18,7 @@ from p2pledger.market.features.settlement.entry.dates import (
     require_before_cut_off,
     require_timely,
 )
-from p2pledger.market.features.settlement.entry.legs import take_legs
+from p2pledger.market.features.settlement.entry.legs import Place, place_accepted, take_legs
 from p2pledger.market.features.settlement.indexes import NewSide, side_subject
 from p2pledger.market.features.settlement.lifecycle.expiry import with_expiry
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
@@ -60,6 +60,9 @@ class InstructRule:
                 venue_off, over_limit; for a side: retired, bad_netting, cycle_closed; for a fill: terms_differ
     """
 
+    def __init__(self, place: Place = place_accepted) -> None:
+        self._place = place
+
     def must_sign(self, books: Books, operation: Instruct) -> Iterator[bytes]:
         yield operation.by
 
@@ -84,7 +87,7 @@ class InstructRule:
         if operation.own_reference:
             require_no_repeat(books, block, operation)
         row = begin_instruction(books, block, identifier, operation)
-        take_legs(books, block, identifier, row, operation.legs)
+        take_legs(books, block, identifier, row, operation.legs, self._place)
         require_before_cut_off(books, block, identifier, operation)
         require_timely(books, block, identifier, operation)
 
@@ -165,6 +168,9 @@ class AddLegsRule:
                 bad_value_date, late, over_limit
     """
 
+    def __init__(self, place: Place = place_accepted) -> None:
+        self._place = place
+
     def must_sign(self, books: Books, operation: AddLegs) -> Iterator[bytes]:
         yield operation.by
 
@@ -177,4 +183,4 @@ class AddLegsRule:
         if row.processing is not Processing.PENDING or operation.first != row.legs_there:
             raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
         require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
-        take_legs(books, block, operation.instruction, row, operation.legs)
+        take_legs(books, block, operation.instruction, row, operation.legs, self._place)

@@ -5,7 +5,7 @@ The core enters instructions on the same rows (``native/market/instruction_entry
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
@@ -14,8 +14,6 @@ from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.restrictions import require_deliverable
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement.actions.late_sides import may_match_late, require_present_units
-from p2pledger.market.features.settlement.legacy import placing as legacy_placing
-from p2pledger.market.features.settlement.legacy.account_matching import match_by_account
 from p2pledger.market.features.settlement.lifecycle.agreement import match_if_all_agree
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import (
@@ -50,6 +48,9 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
+type Place = Callable[[Books, BlockContext, bytes, InstructionRow, bytes], None]
+"""``place_accepted``, or its frozen predecessor."""
+
 
 def take_legs(
     books: Books,
@@ -57,6 +58,7 @@ def take_legs(
     identifier: bytes,
     row: InstructionRow,
     legs: Sequence[Leg],
+    place: Place,
     *,
     is_changed: bool = True,
 ) -> None:
@@ -103,12 +105,14 @@ def take_legs(
             write_labels(books, identifier, row)
         if row.venue or row.otc:
             _require_valid_place(books, identifier, row)
-        _enter(books, block, identifier, row, is_changed=is_changed)
+        _enter(books, block, identifier, row, place, is_changed=is_changed)
     else:
         put_instruction(books, identifier, row)
 
 
-def _enter(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_changed: bool) -> None:
+def _enter(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, place: Place, *, is_changed: bool
+) -> None:
     """Accept an instruction whose legs are complete, and match it with its counterpart or let it wait for one."""
     calendar = require_calendar(books, row.calendar)
     row = moved_on(books, row)
@@ -126,16 +130,17 @@ def _enter(books: Books, block: BlockContext, identifier: bytes, row: Instructio
         block.effort.note(SlowPath.DEFAULTER)
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
         return
+    place(books, block, identifier, row, row.by if is_changed else b"")
+
+
+def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+    """Hand an accepted instruction to matching, which writes its row. The account ``last`` pays for a late match."""
     if row.origin is Origin.VENUE:
-        (place_report if block.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_report)(books, block, identifier, row)
-    elif not row.counterparty:
-        match_if_all_agree(books, block, identifier, row)
-    elif block.has(Gate.PLACE_OF_TRADE):
-        place_instruction(books, block, identifier, row, row.by if is_changed else b"")
-    elif block.has(Gate.FIRMS_MATCH):
-        legacy_placing.place_instruction(books, block, identifier, row)
+        place_report(books, block, identifier, row)
+    elif row.counterparty:
+        place_instruction(books, block, identifier, row, last)
     else:
-        match_by_account(books, block, identifier, row)
+        match_if_all_agree(books, block, identifier, row)
 
 
 def _require_valid_place(books: Books, identifier: bytes, row: InstructionRow) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.settlement.legacy.account_matching import match_by_account
 from p2pledger.market.features.settlement.legacy.former_keys import list_from_former_keys
 from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.legacy.linking import (
@@ -10,6 +11,7 @@ from p2pledger.market.features.settlement.legacy.linking import (
     attach_without_refusal,
     is_on_party_trade,
 )
+from p2pledger.market.features.settlement.lifecycle.agreement import match_if_all_agree
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
 from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent, reject, reopen
@@ -29,6 +31,7 @@ from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.firms import with_firms
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.search.terms import Statement
+from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
     MAX_CANDIDATES,
     SIDE,
@@ -37,11 +40,13 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     key_of,
     list_side,
 )
+from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 
 
 def place_instruction(
@@ -118,3 +123,33 @@ def place_report(books: Books, block: BlockContext, identifier: bytes, row: Inst
     accept_report(books, block, identifier, row)
     for side in sides:
         place_again(books, block, side, identifier)
+
+
+def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+    """Match an accepted instruction or let it wait, before rules version 9. ``last`` has no effect."""
+    if row.origin is Origin.VENUE:
+        place_report(books, block, identifier, row)
+    elif not row.counterparty:
+        match_if_all_agree(books, block, identifier, row)
+    elif block.has(Gate.FIRMS_MATCH):
+        place_instruction(books, block, identifier, row)
+    else:
+        match_by_account(books, block, identifier, row)
+
+
+def rekey(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, only_lists: bool) -> int:
+    """Place a waiting instruction again, or list a trade under its key. Return the cost."""
+    if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
+        mark = books.savepoint()
+        try:
+            stop_waiting(books, identifier, row)
+            place_instruction(books, block, identifier, row, was_waiting=True)
+        except Refused:
+            books.roll_back_to(mark)
+        return row.leg_count
+    if is_live(books, identifier, row) and (key := key_of(books, identifier, row)):
+        list_existing_trade(books, key, identifier, row)
+        for side in sides_with(books, block, key, SIDE) if only_lists else ():
+            if books.row(InstructionRow, side):
+                place_again(books, block, side, identifier)
+    return 1

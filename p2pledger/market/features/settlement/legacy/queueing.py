@@ -17,6 +17,7 @@ from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_net
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.legacy.waiting import list_for_retry
+from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.queue.listing import (
     MAX_HOLDINGS,
     clear_entries,
@@ -31,8 +32,9 @@ from p2pledger.market.features.settlement.queue.listing import (
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.queue.turns import after_cycle_ms
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
+from p2pledger.market.features.settlement.settling.attempts import attempt_gross
 from p2pledger.market.features.settlement.timing.settings import open_day
-from p2pledger.market.features.settlement.trade.obstacles import iso_reason_of, short_leg_of, unfunded_leg_of
+from p2pledger.market.features.settlement.trade.obstacles import Obstacle, iso_reason_of, short_leg_of, unfunded_leg_of
 from p2pledger.market.features.settlement.trade.parts import may_allow_parts, smallest_part
 from p2pledger.market.features.settlement.upgrades.retry_lists import has_parts_left
 from p2pledger.market.holdings.due import DueKind
@@ -46,9 +48,17 @@ _MATURED: Final = int(AssetFlag.MATURED)
 
 
 def list_failure(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    removal: Obstacle | None,
 ) -> InstructionRow:
-    """List a trade after a failed attempt, note its penalty and schedule its retry. Return its row, unwritten."""
+    """List a trade after a failed attempt, note its penalty and schedule its retry. Return its row, unwritten.
+
+    These versions record no ``removal``.
+    """
     if block.has(Gate.SETTLEMENT_QUEUE):
         again_ms = _enqueue_fail(books, block, identifier, row, None if row.is_locked else unfunded_leg_of(refusal))
     else:
@@ -64,7 +74,17 @@ def may_settle_gross(books: Books, market: MarketRow, accounts: set[bytes]) -> b
     return market.central_counterparty not in accounts and not has_defaulter(books, market, accounts)
 
 
-def list_between_cycles(
+def retry_between_cycles(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
+) -> int:
+    """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
+    accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}
+    if may_settle_gross(books, market, accounts) and (refusal := attempt_gross(books, block, identifier, row)):
+        _list_between_cycles(books, block, identifier, row, refusal)
+    return row.leg_count
+
+
+def _list_between_cycles(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
 ) -> None:
     """List a netted trade after a gross retry. A shortfall changes no penalty, and the row keeps its reason."""

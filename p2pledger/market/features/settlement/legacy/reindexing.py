@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.features.settlement.search import match_index
@@ -9,31 +11,24 @@ from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.upgrades.unordered_index import strike
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.chain.versions import Gate
-lazy from p2pledger.market.features.settlement.matching.searches import continue_searches, try_to_join
+lazy from p2pledger.market.features.settlement.matching.searches import Join, try_to_join
 
 
 def schedule_reindexing(books: Books, block: BlockContext) -> None:
     """Schedule ``reindex_unmatched`` ahead of other tasks while rows of an earlier rules version are in MATCHING."""
-    if block.has(Gate.ORDERED_MATCHING) and _first_unindexed(books) is not None:
+    if _first_unindexed(books) is not None:
         schedule(books, 0, DueKind.REINDEX_UNMATCHED, bytes(32))
 
 
-def reindex_unmatched(books: Books, block: BlockContext, reference: bytes) -> int:
-    """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
-
-    If the reference is the digest of two parties, it continues their unfinished searches instead.
-    """
-    if any(reference):
-        return continue_searches(books, block, reference)
+def reindex_unmatched(books: Books, block: BlockContext, join: Join) -> int:
+    """Match one instruction that waited at the upgrade, or move it into the ordered index. Return the cost."""
     if (first := _first_unindexed(books)) is None:
         return 1
     identifier, statement = first[0][32:], first[1]
     row = require_instruction(books, identifier)
     strike(books, identifier, statement)
-    if not try_to_join(
-        books, block, identifier, row, lambda: match_index.take_counterpart(books, block, identifier, statement)
-    ):
+    find = partial(match_index.take_counterpart, books, block, identifier, statement)
+    if not try_to_join(books, block, identifier, row, find, join):
         match_index.add(books, identifier, statement)
     schedule_reindexing(books, block)
     return row.leg_count

@@ -13,7 +13,6 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.rows import InstructionRow, put_instruction
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, schedule
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 lazy from p2pledger.market.features.settlement.lifecycle.expiry import timeout_ms, with_expiry
 
@@ -32,7 +31,7 @@ class UnmatchedReview(PartRow):
 
 def schedule_review(books: Books, block: BlockContext) -> None:
     """Begin the pass over older instructions, unless it has begun or could find none."""
-    if not block.has(Gate.UNMATCHED_WAIT_IS_LIMITED) or books.is_empty(Table.INSTRUCTIONS):
+    if books.is_empty(Table.INSTRUCTIONS):
         return
     after = due_key(timeout_ms(block), DueKind.UNMATCHED_TIMEOUT, b"\xff" * 32)
     if books.scan_stored(Table.DUE, b"", after, 1) and books.row(UnmatchedReview, UnmatchedReview.key()) is None:

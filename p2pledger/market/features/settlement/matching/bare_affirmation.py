@@ -10,14 +10,13 @@ from collections.abc import Iterable
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.actions.late_sides import require_present_units
-from p2pledger.market.features.settlement.legacy.former_keys import list_from_former_keys
 from p2pledger.market.features.settlement.lifecycle.agreement import match_instruction
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import carry
 from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting
 from p2pledger.market.features.settlement.matching.linking import sides_with
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, find_own_side, record_affirmed
-from p2pledger.market.features.settlement.matching.searches import join_waiting, require_no_doubt
+from p2pledger.market.features.settlement.matching.searches import pair_waiting, require_no_doubt
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -34,36 +33,41 @@ from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.features.settlement.trade.trade_keys import ON_VENUE_TRADE, SIDE, TradeKey, key_of, unbooked_firms
 from p2pledger.market.features.settlement.unusual import note_bare_affirmation
 from p2pledger.market.rule import BlockContext, Refused
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import SUPERSEDED
 
 
 def match_affirmed(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, is_separate: bool
 ) -> None:
-    """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
-    if block.has(Gate.FIRMS_MATCH):
-        _require_affirmable(books, block, identifier, row, is_separate=is_separate)
+    """Match an instruction that its counterparty has affirmed.
+
+    The counterparty may have a side of its own for the same trade, unless it has declared the trade separate. An equal
+    side is paired with the instruction, and one with other terms is cancelled in its favour.
+    """
+    require_affirmable(books, identifier, row)
+    note_bare_affirmation(books, block, row)
+    require_no_doubt(books, block, record_of(books, identifier, row))
+    if row.is_side and not is_separate and (key := key_of(books, identifier, row)):
+        require_unbooked(books, block, key, identifier, row)
+
     stop_waiting(books, identifier, row)
-    if block.has(Gate.TRADES_SETTLE_ONCE):
-        statement = statement_of(books, identifier, row, with_accounts=block.has(Gate.PLACE_OF_TRADE))
-        own = None if is_separate else find_own_side(books, block, identifier, row, statement)
-        differing = set(differing_fields(statement, own[1])) if own else set()
-        if own and block.has(Gate.FIRMS_MATCH):
-            _require_same_trade(books, identifier, row, own[0], differing)
-        if own and differing - {"reference"}:
-            row = _supersede(books, block, identifier, row, own[0])
-        elif own:
-            match_index.remove(books, *own)
-            join_waiting(books, block, identifier, row, own[0])
+    statement = statement_of(books, identifier, row, with_accounts=True)
+    if not is_separate and (found := find_own_side(books, block, identifier, row, statement)):
+        own, own_statement = found
+        differing = set(differing_fields(statement, own_statement))
+        require_same_trade(books, identifier, row, own, differing)
+        if differing <= {"reference"}:
+            match_index.remove(books, own, own_statement)
+            pair_waiting(books, block, identifier, row, own)
             return
-        record_affirmed(books, identifier, row, statement)
+        row = supersede(books, block, identifier, row, own)
+    record_affirmed(books, identifier, row, statement)
     match_instruction(books, block, identifier, row, row.counterparty)
 
 
-def _supersede(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
+def supersede(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
     """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
     own_row = require_instruction(books, own)
     for account in (row.by, row.counterparty):
@@ -74,22 +78,17 @@ def _supersede(books: Books, block: BlockContext, identifier: bytes, row: Instru
     return row
 
 
-def _require_affirmable(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool
-) -> None:
+def require_affirmable(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """Refuse an instruction that is older than a reorganisation of its security, or that conflicts with a trade."""
     require_present_units(books, (leg.asset for leg in legs_of(books, identifier)), row.trade_day)
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
-    if block.has(Gate.PLACE_OF_TRADE):
-        note_bare_affirmation(books, block, row)
-        require_no_doubt(books, block, record_of(books, identifier, row))
-    key = key_of(books, identifier, row) if row.is_side and not is_separate else None
-    if key is None:
-        return
-    if not block.has(Gate.PLACE_OF_TRADE):
-        list_from_former_keys(books, block, key)
-    sides = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
-    if trade := booked_trade(books, key, row.counterparty, sides):
+
+
+def require_unbooked(books: Books, block: BlockContext, key: TradeKey, identifier: bytes, side: InstructionRow) -> None:
+    """Refuse a side whose common reference names a trade that its counterparty has already."""
+    others = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
+    if trade := booked_trade(books, key, side.counterparty, others):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
 
 
@@ -109,7 +108,7 @@ def booked_trade(books: Books, key: TradeKey, account: bytes, sides: Iterable[by
     return b""
 
 
-def _require_same_trade(books: Books, identifier: bytes, row: InstructionRow, own: bytes, differing: set[str]) -> None:
+def require_same_trade(books: Books, identifier: bytes, row: InstructionRow, own: bytes, differing: set[str]) -> None:
     """Refuse to pair different common references, or to take an instruction of other accounts for the same trade."""
     own_row = require_instruction(books, own)
     has_other_reference = "reference" in differing and (row.is_side or own_row.is_side)

@@ -8,6 +8,7 @@ instructions twice: it lists all trades before it is in matching, and places a s
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from heapq import merge
 from itertools import groupby, islice
 from typing import Final
@@ -40,10 +41,8 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
-lazy from p2pledger.market.features.settlement.legacy import placing as legacy_placing
 lazy from p2pledger.market.features.settlement.lifecycle.ending import terminate
 lazy from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
-lazy from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting
 lazy from p2pledger.market.features.settlement.matching.decision import sides_awaiting
 lazy from p2pledger.market.features.settlement.matching.linking import sides_with
 lazy from p2pledger.market.features.settlement.matching.placing import (
@@ -60,6 +59,10 @@ PAGE_ROWS: Final = 128
 _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
 """The refusals that end a report which has only waited for a registration. They would have refused its entry."""
 _ALL: Final = bytes(32)
+
+
+type Rekey = Callable[[Books, BlockContext, bytes, InstructionRow, bool], int]
+"""``_rekey``, or its frozen predecessor."""
 
 
 def begin_matching_upgrade(books: Books, block: BlockContext) -> bool:
@@ -90,13 +93,34 @@ def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) 
     schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
 
 
-def rekey_instructions(books: Books, block: BlockContext, reference: bytes) -> int:
+def _rekey(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, only_lists: bool) -> int:
+    """Place a waiting instruction again, or list a trade and offer it to its sides. Return the cost."""
+    if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
+        _place_waiting(books, block, identifier, row)
+        return row.leg_count
+    if not is_live(books, identifier, row):
+        return 1
+    if key := key_of(books, identifier, row):
+        list_existing_trade(books, key, identifier, row)
+    if subject := subject_of(books, identifier, row):
+        listing = find_listing(books, subject, identifier)
+        list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
+        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
+            offer_trade(books, block, side, identifier)
+    if key and only_lists:
+        for side in sides_with(books, block, key, SIDE):  # They may name only the firm.
+            if books.row(InstructionRow, side):
+                offer_trade(books, block, side, identifier)
+    return 1
+
+
+def rekey_instructions(books: Books, block: BlockContext, reference: bytes, rekey: Rekey = _rekey) -> int:
     """Scheduled task: takes the next step of a pass.
 
     Each instruction costs 1, or its legs if it is placed again. Searches cost their work.
     """
     block = _with_own_meter(block)
-    cost = _take_step(books, block, reference)
+    cost = _take_step(books, block, reference, rekey)
     return cost + block.effort.work // SCHEDULED_TASK_WORK
 
 
@@ -124,10 +148,7 @@ def _place_waiting(books: Books, block: BlockContext, identifier: bytes, row: In
     """Place an unmatched instruction again. If that is refused, it waits as before, and the refusal is returned."""
     mark = books.savepoint()
     try:
-        if not block.has(Gate.PLACE_OF_TRADE):
-            stop_waiting(books, identifier, row)
-            legacy_placing.place_instruction(books, block, identifier, row, was_waiting=True)
-        elif row.origin is Origin.VENUE:
+        if row.origin is Origin.VENUE:
             require_able_to_trade(books, block, identifier, row)
             place_report(books, block, identifier, row)
         else:
@@ -140,18 +161,25 @@ def _place_waiting(books: Books, block: BlockContext, identifier: bytes, row: In
     return None
 
 
-def _take_step(books: Books, block: BlockContext, reference: bytes) -> int:
+def _take_step(books: Books, block: BlockContext, reference: bytes, rekey: Rekey) -> int:
     position = books.row(Rekeying, rekeying_key(books, reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     before_height = max(upgrade.height, upgrade.terms_height) if reference == _ALL else block.height
+
+    def visit(identifier: bytes, *, only_lists: bool) -> int:
+        row = require_instruction(books, identifier)
+        if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
+            return 1
+        return rekey(books, block, identifier, row, only_lists)
+
     if reference == _ALL and position.is_in_matching:
         key = next((key for key, _ in books.rows(Statement, after=position.after or None)), b"")
         _continue(books, reference, Rekeying(key, is_in_matching=bool(key)), 0)
-        return _rekey(books, block, key[32:], before_height, only_lists=False) if key else 1
+        return visit(key[32:], only_lists=False) if key else 1
     only_lists = reference != _ALL and not position.is_in_matching
     cost = 1
     for count, identifier in enumerate(_next_page(books, reference, position.after), 1):
-        cost += _rekey(books, block, identifier, before_height, only_lists=only_lists)
+        cost += visit(identifier, only_lists=only_lists)
         if count == PAGE_ROWS or block.effort.work >= MAX_EFFORT:
             _continue(books, reference, replace(position, after=identifier), block.time_ms + 1)
             return cost
@@ -172,27 +200,3 @@ def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
         parts = merge(*(key_parts(books.state, index, account, after[: index.width]) for index in indexes))
         keys = (key for part, _ in groupby(parts) for key, _ in books.rows(InstructionRow, part) if key > after)
     return list(islice(keys, PAGE_ROWS))
-
-
-def _rekey(books: Books, block: BlockContext, identifier: bytes, before_height: int, *, only_lists: bool) -> int:
-    """Place or list an instruction that entered before a height. Return the cost."""
-    row = require_instruction(books, identifier)
-    if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
-        return 1
-    if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
-        _place_waiting(books, block, identifier, row)
-        return row.leg_count
-    if not is_live(books, identifier, row):
-        return 1
-    if key := key_of(books, identifier, row):
-        list_existing_trade(books, key, identifier, row)
-    if block.has(Gate.PLACE_OF_TRADE) and (subject := subject_of(books, identifier, row)):
-        listing = find_listing(books, subject, identifier)
-        list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
-        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
-            offer_trade(books, block, side, identifier)
-    offer = offer_trade if block.has(Gate.PLACE_OF_TRADE) else legacy_placing.place_again
-    for side in sides_with(books, block, key, SIDE) if key and only_lists else ():  # They may name only the firm.
-        if books.row(InstructionRow, side):
-            offer(books, block, side, identifier)
-    return 1

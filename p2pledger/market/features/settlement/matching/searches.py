@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.lifecycle.participants import names_defaulter
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.pairing import pair
@@ -22,8 +21,11 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason
 
+type Join = Callable[[Books, BlockContext, bytes, InstructionRow, bytes], None]
+"""``pair_waiting``, or its frozen predecessor."""
 
-def continue_searches(books: Books, block: BlockContext, parties: bytes) -> int:
+
+def continue_searches(books: Books, block: BlockContext, parties: bytes, join: Join) -> int:
     """Run one step of two parties' first unfinished search. The cost is the legs, plus an eighth of a page."""
     first = next(books.rows(Search, Search.prefix(parties)), None)
     if first is None:
@@ -35,7 +37,7 @@ def continue_searches(books: Books, block: BlockContext, parties: bytes) -> int:
         statement = statement_of(books, identifier, row, with_accounts=block.has(Gate.PLACE_OF_TRADE))
         cost = row.leg_count + MAX_COUNTERPARTS // 8
         found, rest = match_index.next_page(books, statement, search)
-        if found is not None and try_to_join(books, block, identifier, row, lambda: found[0][32:]):
+        if found is not None and try_to_join(books, block, identifier, row, lambda: found[0][32:], join):
             match_index.remove(books, found[0][32:], found[1])
             match_index.remove(books, identifier, statement)
             rest = None
@@ -46,7 +48,12 @@ def continue_searches(books: Books, block: BlockContext, parties: bytes) -> int:
 
 
 def try_to_join(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    find: Callable[[], bytes | None],
+    join: Join,
 ) -> bool:
     """Match a waiting instruction with the counterpart that ``find`` returns, unless a rule forbids it now.
 
@@ -57,18 +64,15 @@ def try_to_join(
         require_unexpelled(books, [row.by, row.counterparty])
         if names_defaulter(books, block, identifier, row) or (found := find()) is None:
             return False
-        join_waiting(books, block, identifier, row, found)
+        join(books, block, identifier, row, found)
     except Refused:
         books.roll_back_to(mark)
         return False
     return True
 
 
-def join_waiting(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+def pair_waiting(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
     """Match two instructions that have both been waiting."""
-    if not block.has(Gate.PLACE_OF_TRADE):
-        join(books, block, identifier, row, other)
-        return
     records = record_of(books, identifier, row), record_of(books, other, require_instruction(books, other))
     for record in records:
         require_no_doubt(books, block, record)

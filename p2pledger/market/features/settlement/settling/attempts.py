@@ -15,7 +15,7 @@ from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.queue.floods import defer_refused
 from p2pledger.market.features.settlement.queue.pauses import pause_after_part
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
-from p2pledger.market.features.settlement.settling.failing import mark_failing
+from p2pledger.market.features.settlement.settling.failing import RecordFailure, mark_failing
 from p2pledger.market.features.settlement.settling.finality import settle_instruction, settle_part
 from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, extended, note_delay, with_another_day
@@ -43,7 +43,9 @@ def attempt_gross(books: Books, block: BlockContext, identifier: bytes, row: Ins
     return None
 
 
-def settle_due(books: Books, block: BlockContext, reference: bytes, attempt: Attempt = attempt_gross) -> int:
+def settle_due(
+    books: Books, block: BlockContext, reference: bytes, record: RecordFailure, attempt: Attempt = attempt_gross
+) -> int:
     """Scheduled task: one settlement attempt. The cost is the number of legs."""
     row = books.row(InstructionRow, reference)
     if row is None or not row.is_open or not row.is_principal:
@@ -72,7 +74,7 @@ def settle_due(books: Books, block: BlockContext, reference: bytes, attempt: Att
         may_settle_part = hides_shortfall and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
         if may_settle_part and _settle_greatest_part(books, earlier, reference, unscheduled):
             cost, unscheduled = 2 * cost, require_instruction(books, reference)
-    return cost + fail_after_part(books, block, reference, unscheduled, refusal, attempt)
+    return cost + fail_after_part(books, block, reference, unscheduled, refusal, record, attempt)
 
 
 def _as_of_day_before_closure(
@@ -111,17 +113,18 @@ def fail_after_part(
     identifier: bytes,
     row: InstructionRow,
     refusal: Refused,
+    record: RecordFailure,
     attempt: Attempt = attempt_gross,
     removal: Obstacle | None = None,
 ) -> int:
     """Settle the covered part gross if the sides allow it, and mark any rest as failing. Return the added cost."""
     if row.is_locked or short_leg_of(refusal) is None or not _settle_greatest_part(books, block, identifier, row):
-        mark_failing(books, block, identifier, row, refusal, removal)
+        mark_failing(books, block, identifier, row, refusal, record, removal)
         return 0
     # The rest is tried at once, to learn who is short of it. That need not be the same side.
     rest = require_instruction(books, identifier)
     if (short := attempt(books, block, identifier, rest)) is not None:
-        mark_failing(books, block, identifier, rest, short, removal)
+        mark_failing(books, block, identifier, rest, short, record, removal)
         if block.has(Gate.RECORDED_OBSTACLES):
             pause_after_part(books, block, identifier)
     return row.leg_count

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.fails.penalties import note_obstacle
-from p2pledger.market.features.settlement.legacy.queueing import list_failure
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.queue.listing import enqueue_fail
 from p2pledger.market.features.settlement.rows import (
@@ -36,6 +37,49 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
+
+type RecordFailure = Callable[[Books, BlockContext, bytes, InstructionRow, Refused, Obstacle | None], InstructionRow]
+"""``record_failure``, or its frozen predecessor."""
+
+
+def mark_failing(
+    books: Books,
+    block: BlockContext,
+    identifier: bytes,
+    row: InstructionRow,
+    refusal: Refused,
+    record: RecordFailure,
+    removal: Obstacle | None = None,
+) -> None:
+    """Record why an instruction could not settle, and schedule its retry; or cancel it if it has expired.
+
+    Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
+    refuses. ``record_failure`` explains ``removal``.
+    """
+    row, calendar = extended(books, row), require_calendar(books, row.calendar)
+    if block.cut_off_ms:
+        block = replace(block, time_ms=block.cut_off_ms)  # No units move from here on.
+    if row.is_locked:
+        if not is_fully_reserved(books, identifier):
+            return_reserved(books, block, identifier)
+            terminate(
+                books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
+            )
+            return
+        row = replace(row, settlement=Settlement.PENDING)
+    elif block.time_ms > row.expires_ms:
+        terminate(
+            books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
+        )
+        return
+    elif refusal.reason is not Reason.TOO_EARLY:
+        row = replace(row, settlement=Settlement.FAILING)
+    row = record(books, block, identifier, row, refusal, removal)
+    if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
+        day = open_day(calendar, block.time_ms)
+        if block.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
+            start_watch(books, block, calendar, day)
+    put_instruction(books, identifier, row)
 
 
 def record_failure(
@@ -79,45 +123,3 @@ def _find_obstacle(
         return Obstacle(ObstacleKind.FROZEN, reason, refusal.rule, number)
     cause = ObstacleKind.CAP if isinstance(refusal, CapRefused) else ObstacleKind.UNITS
     return Obstacle(cause, reason, refusal.rule, number, legs_of(books, identifier)[number].giver)
-
-
-def mark_failing(
-    books: Books,
-    block: BlockContext,
-    identifier: bytes,
-    row: InstructionRow,
-    refusal: Refused,
-    removal: Obstacle | None = None,
-) -> None:
-    """Record why an instruction could not settle, and schedule its retry; or cancel it if it has expired.
-
-    Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
-    refuses. ``record_failure`` explains ``removal``.
-    """
-    row, calendar = extended(books, row), require_calendar(books, row.calendar)
-    if block.cut_off_ms:
-        block = replace(block, time_ms=block.cut_off_ms)  # No units move from here on.
-    if row.is_locked:
-        if not is_fully_reserved(books, identifier):
-            return_reserved(books, block, identifier)
-            terminate(
-                books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
-            )
-            return
-        row = replace(row, settlement=Settlement.PENDING)
-    elif block.time_ms > row.expires_ms:
-        terminate(
-            books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
-        )
-        return
-    elif refusal.reason is not Reason.TOO_EARLY:
-        row = replace(row, settlement=Settlement.FAILING)
-    if block.has(Gate.RECORDED_OBSTACLES):
-        row = record_failure(books, block, identifier, row, refusal, removal)
-    else:
-        row = list_failure(books, block, identifier, row, refusal)
-    if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
-        day = open_day(calendar, block.time_ms)
-        if block.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
-            start_watch(books, block, calendar, day)
-    put_instruction(books, identifier, row)

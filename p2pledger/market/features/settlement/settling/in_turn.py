@@ -14,7 +14,6 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import MarketRow, has_defaulter, is_netted, market_of
 from p2pledger.market.feature import Handler
-from p2pledger.market.features.settlement.legacy.queueing import list_between_cycles, may_settle_gross
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.queue.floods import defer_in_flood
 from p2pledger.market.features.settlement.queue.listing import (
@@ -32,6 +31,7 @@ from p2pledger.market.features.settlement.queue.stopped import overtaken_holding
 from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
 from p2pledger.market.features.settlement.settling.attempts import attempt_gross, fail_after_part
+from p2pledger.market.features.settlement.settling.failing import record_failure
 from p2pledger.market.features.settlement.settling.gridlock import resolve_gridlock
 from p2pledger.market.features.settlement.timing.closures import is_postponed
 from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, note_delay
@@ -46,6 +46,10 @@ from p2pledger.primitives.market.netting import NettingMode
 
 _STEPS_LENT: Final = 2
 """The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
+
+
+type RetryNetted = Callable[[Books, BlockContext, bytes, InstructionRow, MarketRow], int]
+"""``retry_between_cycles``, or its frozen predecessor."""
 
 
 def settle_in_turn(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
@@ -89,7 +93,9 @@ def _wait_in_place_of_task(
     books.put(InstructionRow, identifier, with_due(books, identifier, row, DueKind.RECYCLE, review_ms))
 
 
-def retry_queued(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
+def retry_queued(
+    settle: Handler, retry_netted: RetryNetted, books: Books, block: BlockContext, reference: bytes
+) -> int:
     """Scheduled task: tries a trade whose turn has come, as if its own task were due. The cost is that task's."""
     if (queued := queued_trade(books, reference)) is None:
         return 1
@@ -104,7 +110,7 @@ def retry_queued(settle: Handler, books: Books, block: BlockContext, reference: 
     def attempt() -> int:
         market = market_of(books, row.calendar)
         if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
-            cost = _settle_between_cycles(books, carried, reference, row, market)
+            cost = retry_netted(books, carried, reference, row, market)
             _wake_receivers(books, due_ms)
             return cost
         unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
@@ -171,15 +177,11 @@ def _wake_receivers(books: Books, due_ms: int) -> None:
             wake_if_covered(books, entry.asset + entry.target, due_ms)
 
 
-def _settle_between_cycles(
+def retry_between_cycles(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
 ) -> int:
     """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
     accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}
-    if not block.has(Gate.RECORDED_OBSTACLES):
-        if may_settle_gross(books, market, accounts) and (refusal := attempt_gross(books, block, identifier, row)):
-            list_between_cycles(books, block, identifier, row, refusal)
-        return row.leg_count
     is_open = open_day(require_calendar(books, row.calendar), block.as_of_ms) is not None
     is_left_to_cycle = not is_open or row.due_ms <= block.time_ms or row.expires_ms < block.as_of_ms
     if is_left_to_cycle or has_defaulter(books, market, accounts):
@@ -187,4 +189,4 @@ def _settle_between_cycles(
     if (refusal := attempt_gross(books, block, identifier, row)) is None:
         return row.leg_count
     removal = removal_of(books, identifier)
-    return row.leg_count + fail_after_part(books, block, identifier, row, refusal, removal=removal)
+    return row.leg_count + fail_after_part(books, block, identifier, row, refusal, record_failure, removal=removal)

@@ -22,9 +22,9 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.market.conditions.parties import holder_of, signer_of
-from p2pledger.market.features.settlement.entry.instructing import InstructRule
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.features.settlement.search.repeats import Repeated
+from p2pledger.market.features.settlement.versions import RULES
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.places import place_status
 from p2pledger.market.features.settlement.views.sides import state_of
@@ -127,7 +127,7 @@ def _enter(trial: _Trial, block: BlockContext, side: Instruct) -> Refused | None
         return Refused(Reason.NOT_IN_FORCE)
     books = Books(trial)
     try:
-        InstructRule().execute(books, side, block)
+        RULES[Instruct].execute(books, side, block)
     except Refused as refusal:
         return refusal
     trial.keep(books)
