@@ -14,7 +14,14 @@ from p2pledger.market.features.bookings.rules import UnpairedBooking, is_in_forc
 from p2pledger.market.features.bookings.trade_lists import TradeList
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of, principal_of
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    Settlement,
+    Situation,
+    legs_of,
+    principal_of,
+)
 from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces, is_live
 from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.access import Reading, operations_of, optional
@@ -34,7 +41,6 @@ from p2pledger.primitives.responses.bookings import (
     UnpairedBookingLine,
     UnpairedBookings,
 )
-from p2pledger.primitives.responses.matching import ALLOCATED
 from p2pledger.primitives.responses.views import LegLine
 
 _MAX_SUMMED_PARTS: Final = 64
@@ -125,7 +131,9 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
 
 
 def _is_routine(read: Reading, firm: bytes, key: bytes, row: InstructionRow) -> bool:
-    if row.rule == ALLOCATED and read.block.has(Gate.PLACE_OF_TRADE):  # A row may be one of its allocations.
+    if row.situation is Situation.ALLOCATED and read.block.has(
+        Gate.PLACE_OF_TRADE
+    ):  # A row may be one of its allocations.
         return False
     if row.own_reference:
         return row.by == firm and key == object_id(Instruct.code, firm, own_reference_salt(row.own_reference))

@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Matched,
+    Situation,
     leg_key,
     legs_of,
     require_instruction,
@@ -59,7 +60,6 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
-from p2pledger.primitives.responses.matching import NOVATED
 
 CORE_ROW_COST: Final = 2
 MAX_CYCLES: Final = 8
@@ -177,7 +177,7 @@ def _is_in_cycle(books: Books, key: bytes, row: InstructionRow, finished_ms: int
 
 
 def _sides_of(books: Books, key: bytes, row: InstructionRow) -> tuple[bytes, ...]:
-    legs = principal_legs(legs_of(books, key)) if row.rule == NOVATED else []
+    legs = principal_legs(legs_of(books, key)) if row.situation is Situation.NOVATED else []
     return tuple(sorted({side_id(key, account) for leg in legs for account in (leg.giver, leg.taker)}))
 
 

@@ -17,8 +17,8 @@ settlement attempt. While a netting cycle closes over it, the cycle's task repla
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from enum import IntEnum, StrEnum
+from collections.abc import Callable, Iterable, Iterator
+from enum import Enum, IntEnum, StrEnum
 from functools import lru_cache
 from typing import Annotated, ClassVar, Final
 
@@ -34,10 +34,11 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
+    Leg,
     Origin,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import ALLOCATED, NOVATED
+from p2pledger.primitives.responses.matching import ALLOCATED, BOOKED_BY_FIRMS, IN_DOUBT, NOVATED, SUPERSEDED
 from p2pledger.primitives.schema.schemas import since
 
 RULES_VERSION: Final = 1
@@ -60,6 +61,35 @@ TOO_MANY_SIDES: Final = "too many sides have its reference"
 MATCH_REFUSED: Final = "waits: "
 """The beginning of the ``rule`` of a side whose counterpart waits too, as when a limit has no room."""
 BEING_REGISTERED: Final = "accounts of its firms are being registered"
+
+
+class Situation(Enum):
+    """Why an instruction waits or has ended, where later rules depend on that (``InstructionRow.situation``).
+
+    The row stores the value as its ``rule``, which users read. So the texts are part of the protocol.
+    """
+
+    OTHER = ""
+    """No text, or one that only informs."""
+
+    # Unmatched
+    IN_DOUBT = IN_DOUBT
+    LINK_REFUSED = LINK_REFUSED
+    MATCH_REFUSED = MATCH_REFUSED
+    BEING_REGISTERED = BEING_REGISTERED
+
+    # Cancelled, while its sender may still expect the trade
+    REJECTED_BY_PARTICIPANT = REJECTED_BY_PARTICIPANT
+    CANNOT_TRADE = CANNOT_TRADE
+
+    # Cancelled, while the trade goes on in other instructions
+    SUPERSEDED = SUPERSEDED
+    ALLOCATED = ALLOCATED
+    NOVATED = NOVATED
+    BOOKED_BY_FIRMS = BOOKED_BY_FIRMS
+
+
+_SITUATIONS: Final = {each.value: each for each in Situation}
 
 
 class Processing(IntEnum):
@@ -270,6 +300,22 @@ class InstructionRow(TableRow):
         return self.processing is Processing.ACCEPTED and self.matched is Matched.UNMATCHED
 
     @property
+    def situation(self) -> Situation:
+        if self.rule.startswith(MATCH_REFUSED):  # The obstacle's name follows.
+            return Situation.MATCH_REFUSED
+        return _SITUATIONS.get(self.rule, Situation.OTHER)
+
+    @property
+    def is_replaced(self) -> bool:
+        """Whether allocations or novated trades settle in its place."""
+        return self.situation in (Situation.ALLOCATED, Situation.NOVATED)
+
+    @property
+    def was_rejected(self) -> bool:
+        """Whether it was cancelled without its sender's request, because another party will not or cannot trade."""
+        return self.situation in (Situation.REJECTED_BY_PARTICIPANT, Situation.CANNOT_TRADE)
+
+    @property
     def followers(self) -> list[bytes]:
         """A principal's pair and its linked sides."""
         if self.links:
@@ -389,6 +435,11 @@ def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
     if not legs and (row := books.row(InstructionRow, identifier)) is not None and not row.is_principal:
         return legs_of(books, row.pair)
     return legs
+
+
+def accounts_in(legs: Iterable[Leg | LegRow]) -> list[bytes]:
+    """Return the deliverer and the receiver of each leg, in order and with repeats."""
+    return [account for leg in legs for account in (leg.giver, leg.taker)]
 
 
 def receivers_of(books: Books, identifier: bytes) -> set[bytes]:

@@ -31,13 +31,12 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     affirmation_key,
     legs_of,
-    principal_of,
     put_instruction,
     require_instruction,
-    require_participant,
     require_revocable,
 )
 from p2pledger.market.features.settlement.timing.real_time import with_agreed_attempt
+from p2pledger.market.features.settlement.trade.record import Participation, load_participation
 from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.features.settlement.unusual import note_affirmation
 from p2pledger.market.rule import BlockContext, Refused, require_account
@@ -74,88 +73,94 @@ class AffirmRule:
 
     def execute(self, books: Books, operation: Affirm, block: BlockContext) -> None:
         permissions.require(books, block, operation.account, operation.code)
-        identifier, row = principal_of(books, operation.instruction)
-        affirmation = require_participant(books, identifier, operation.account)
-        require_revocable(row)
-        if row.processing is not Processing.ACCEPTED:
+        part = load_participation(books, operation.instruction, operation.account)
+        require_revocable(part.row)
+        if part.row.processing is not Processing.ACCEPTED or not _is_right_digest(books, block, operation, part):
             raise Refused(Reason.BAD_LEGS)
-        if not _is_right_digest(books, block, operation, identifier, row):
-            raise Refused(Reason.BAD_LEGS)
-        note_affirmation(books, block, operation, identifier, row, affirmation)
-        if block.has(Gate.PLACE_OF_TRADE) and _answers_doubt(books, block, operation, identifier, row, affirmation):
-            return
-        if affirmation.affirmed:
-            return
-        read_converting_assets(books, identifier)
-        if names_defaulter(books, block, identifier, row):
-            raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
-        if row.matched is not Matched.MATCHED:
-            require_unexpelled(books, [row.by])
-        books.put(AffirmationRow, affirmation_key(identifier, operation.account), replace(affirmation, affirmed=True))
-        row = replace(row, affirmed=row.affirmed + 1)
+        note_affirmation(books, block, operation, part.trade, part.row, part.affirmation)
+
+        if block.has(Gate.PLACE_OF_TRADE) and _is_answer_to_doubt(operation, part.row):
+            _declare_separate(books, block, operation, part)
+        elif not part.affirmation.affirmed:
+            _require_still_possible(books, block, part)
+            self._affirm(books, block, part, is_separate=operation.separate)
+
+    def _affirm(self, books: Books, block: BlockContext, part: Participation, *, is_separate: bool) -> None:
+        """Record an affirmation, and match or advance the instruction if it has waited for that."""
+        part.put_affirmation(books, replace(part.affirmation, affirmed=True))
+        row = replace(part.row, affirmed=part.row.affirmed + 1)
         if row.matched is Matched.MATCHED:
-            use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
-            row = with_agreed_attempt(books, block, identifier, row)
-            put_instruction(books, identifier, row)
-            note_agreement(books, block, identifier, row, operation.account)
+            use_limits(books, part.trade, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
+            row = with_agreed_attempt(books, block, part.trade, row)
+            put_instruction(books, part.trade, row)
+            note_agreement(books, block, part.trade, row, part.account)
         elif not row.counterparty:
-            match_if_all_agree(books, block, identifier, row, operation.account)
-        elif operation.account == row.counterparty:
-            self._match(books, block, identifier, row, operation.separate)
-        else:
-            put_instruction(books, identifier, row)
+            match_if_all_agree(books, block, part.trade, row, part.account)
+        elif part.account == row.counterparty:
+            self._match(books, block, part.trade, row, is_separate)
+        else:  # A third party has agreed to deliver, and the counterparty is still awaited.
+            put_instruction(books, part.trade, row)
 
 
-def _answers_doubt(
-    books: Books,
-    block: BlockContext,
-    operation: Affirm,
-    identifier: bytes,
-    row: InstructionRow,
-    affirmation: AffirmationRow,
-) -> bool:
-    """Treat an affirmation as the answer that an instruction in doubt is a separate trade. Return whether it was.
+def _require_still_possible(books: Books, block: BlockContext, part: Participation) -> None:
+    """Refuse an instruction that a conversion, a default or its sender's expulsion has overtaken."""
+    read_converting_assets(books, part.trade)
+    if names_defaulter(books, block, part.trade, part.row):
+        raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
+    if part.row.matched is not Matched.MATCHED:
+        require_unexpelled(books, [part.row.by])
 
-    The instruction is a venue's report, or the sender's own side without a place of trade. Such a side becomes over the
-    counter. This lets programs that cannot state a place of trade end the doubt.
-    """
-    is_own_side = row.is_side and operation.account == row.by and operation.separate and not (row.venue or row.otc)
-    if not row.is_unmatched or not (is_own_side or row.origin is Origin.VENUE):
+
+def _is_answer_to_doubt(operation: Affirm, row: InstructionRow) -> bool:
+    """Return whether an affirmation concerns a waiting report, or calls the sender's own side a separate trade."""
+    if not row.is_unmatched:
         return False
-    block.effort.note(SlowPath.ANSWER_TO_DOUBT)
-    require_able_to_trade(books, block, identifier, row)
-    key = subject_of(books, identifier, row)
-    if key is None or not key.bit_of(books, operation.account):
-        raise Refused(Reason.NOT_A_PARTICIPANT, "only its firms say whether it is a separate trade")
-    if is_own_side:
-        place_instruction(books, block, identifier, replace(withdraw(books, block, identifier, row), otc=True), row.by)
+    if row.origin is Origin.VENUE:
         return True
-    if not row.conflict or not operation.separate:
+    names_place = bool(row.venue) or row.otc
+    return row.is_side and operation.account == row.by and operation.separate and not names_place
+
+
+def _declare_separate(books: Books, block: BlockContext, operation: Affirm, part: Participation) -> None:
+    """Place an instruction again, because one of its firms says that it repeats no other trade.
+
+    A side becomes over the counter. This lets programs that cannot state a place of trade end the doubt.
+    """
+    row = part.row
+    block.effort.note(SlowPath.ANSWER_TO_DOUBT)
+    require_able_to_trade(books, block, part.trade, row)
+    key = subject_of(books, part.trade, row)
+    if key is None or not key.bit_of(books, part.account):
+        raise Refused(Reason.NOT_A_PARTICIPANT, "only its firms say whether it is a separate trade")
+    if row.origin is Origin.VENUE and not (row.conflict and operation.separate):
         why = f"it may be your trade {row.conflict.hex()[:16]}" if row.conflict else row.rule
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, why)
-    row = carry(books, identifier, row, operation.account, AffirmationRow(True))
-    place_report(books, block, identifier, row, is_separate=True)
-    return True
+
+    if row.origin is Origin.VENUE:
+        row = carry(books, part.trade, row, part.account, AffirmationRow(affirmed=True))
+        place_report(books, block, part.trade, row, is_separate=True)
+    else:
+        row = withdraw(books, block, part.trade, row)
+        place_instruction(books, block, part.trade, replace(row, otc=True), row.by)
 
 
-def _is_right_digest(
-    books: Books, block: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow
-) -> bool:
-    """Return whether a digest is that of the trade, or of the account's own firm's side as that was stated."""
-    account, digest = operation.account, operation.legs
-    if digest == row.legs_digest:
+def _is_right_digest(books: Books, block: BlockContext, operation: Affirm, part: Participation) -> bool:
+    """Return whether a digest is that of the trade, with or without others' fees, or of the own firm's side."""
+    digest = operation.legs
+    if digest == part.row.legs_digest:
         return True
-    if block.has(Gate.AFFIRM_WITHOUT_FEES) and is_digest_for(books, identifier, row, account, digest):
+    if block.has(Gate.AFFIRM_WITHOUT_FEES) and is_digest_for(books, part.trade, part.row, part.account, digest):
         return True
     side = require_instruction(books, operation.instruction)
-    if not block.has(Gate.FIRMS_MATCH) or holder_of(books, account) != holder_of(books, side.by):
+    if not block.has(Gate.FIRMS_MATCH) or holder_of(books, part.account) != holder_of(books, side.by):
         return False
     if digest not in (side.legs_digest, side.stated_digest):
         return False
-    if operation.instruction in (identifier, row.pair) or require_participant(books, identifier, account).affirmed:
+    if operation.instruction in (part.trade, part.row.pair) or part.affirmation.affirmed:
         return True
-    agreed = agreed_legs(books, identifier, row) or legs_of(books, identifier)
-    return states_all_deliveries(agreed, account, legs_of(books, operation.instruction))
+    # A linked side may leave out legs, so its digest counts only if it has all that the account delivers.
+    agreed = agreed_legs(books, part.trade, part.row) or legs_of(books, part.trade)
+    return states_all_deliveries(agreed, part.account, legs_of(books, operation.instruction))
 
 
 class AuthoriseVenueRule:

@@ -19,7 +19,6 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     LegRow,
-    Matched,
     Processing,
     Settlement,
     principal_of,
@@ -71,39 +70,13 @@ class AllocateBlockRule:
     def execute(self, books: Books, operation: AllocateBlock, block: BlockContext) -> None:
         permissions.require(books, block, operation.account, operation.code)
         identifier, row = principal_of(books, operation.instruction)
-        require_revocable(row)
-        if row.matched is not Matched.MATCHED or row.affirmed != row.participants:
-            raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
-        if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
-            raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
-        rest = trade_of(books, identifier, row, operation.asset)
-        self._validate(books, block, operation, identifier, row, rest)
-        if (market := market_of(books, row.calendar)) is not None:
-            accounts = [*rest.sides, *[each.account for each in operation.allocations]]
-            if block.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, x) for x in accounts):
-                raise Refused(Reason.BAD_PART, "a side is in default")
-            if block.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in rest.sides:
-                raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
+        _require_allocatable(row)
+        trade = trade_of(books, identifier, row, operation.asset)
+        _validate_allocations(books, block, operation, identifier, row, trade)
+        _validate_market(books, block, operation, row, trade)
+
         pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
-        reason = waiting_reason(require_calendar(books, row.calendar), row, block.time_ms)
-        reference = reference_of(books, row) if block.has(Gate.PLACE_OF_TRADE) else ""
-        for number, allocation in enumerate(operation.allocations, pieces.parts + 1):
-            numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
-            cut, rest = rest.cut(allocation.quantity)
-            swap = {operation.account: allocation.account}
-            legs = [replace(x, giver=swap.get(x.giver, x.giver), taker=swap.get(x.taker, x.taker)) for x in cut]
-            piece = add_piece(books, identifier, row, number, legs, reference)
-            pass_credit(books, identifier, row, piece, numbers)
-            cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
-            made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
-            if block.has(Gate.FIRMS_ARE_RESPONSIBLE):
-                use_allocated(books, piece, made, cut)
-            if block.has(Gate.RECORDED_OBSTACLES):
-                _note_allocators(books, block, identifier, piece, legs, swap)
-            made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
-            put_instruction(books, piece, replace(made, reason=reason))
-            for side in rest.sides:
-                pass_consent(books, identifier, row, side, piece, swap.get(side, side))
+        _add_allocations(books, block, operation, identifier, row, trade, first_number=pieces.parts + 1)
         if block.has(Gate.LABELLED_CHARGES):
             pieces = replace(pieces, allocated_by=operation.account, shares=operation.allocations)
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
@@ -111,44 +84,96 @@ class AllocateBlockRule:
         if block.has(Gate.PLACE_OF_TRADE):
             place_allocations(books, block, identifier, allocations_of(books, identifier))
 
-    def _validate(
-        self,
-        books: Books,
-        block: BlockContext,
-        operation: AllocateBlock,
-        block_trade: bytes,
-        row: InstructionRow,
-        trade: SplittableTrade,
-    ) -> None:
-        account, delivery = operation.account, trade.delivery
-        if account not in (delivery.giver, delivery.taker):
-            raise Refused(Reason.NOT_A_PARTICIPANT, "the buyer or the seller allocates a block")
-        quantities = [each.quantity for each in operation.allocations]
-        require_amount(min(quantities))
-        if sum(quantities) != delivery.amount:
-            wanted = amount_text(delivery.amount, require_asset(books, delivery.asset).decimals)
-            raise Refused(Reason.BAD_PART, f"allocations must add up to {wanted}")
-        for leg in (each for each in trade.legs if account in (each.giver, each.taker)):
-            other = leg.taker if leg.giver == account else leg.giver
-            for heir in (each.account for each in operation.allocations):
-                # A customer may pay a commission to its own broker.
-                if heir == other or (not leg.is_charge and same_party(books, heir, other)):
-                    raise Refused(Reason.SELF_TRADE)
-        if row.by not in operation.agreed_by and any(
-            deliverer == account for deliverer, _ in committed_to(books, block_trade, row)
-        ):
-            raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
-        silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
-        party_of = holder_of if block.has(Gate.FIRMS_ARE_RESPONSIBLE) else side_of
-        if silent and any(party_of(books, each.account) != party_of(books, account) for each in operation.allocations):
-            raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
-        market = market_of(books, row.calendar)
-        members = {side: member_of(books, market, side) for side in trade.sides} if market else {}
-        if any(each and each.is_in_default for each in members.values()):
-            raise Refused(Reason.BAD_PART, "a side is in default")
-        if silent and members.get(account) and any(each.account != account for each in operation.allocations):
-            raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
-        require_consent(books, block_trade, row, silent, delivery.asset, min(quantities))
+
+def _require_allocatable(row: InstructionRow) -> None:
+    require_revocable(row)
+    if not row.is_agreed:
+        raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
+    if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
+        raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
+
+
+def _validate_allocations(
+    books: Books,
+    block: BlockContext,
+    operation: AllocateBlock,
+    block_trade: bytes,
+    row: InstructionRow,
+    trade: SplittableTrade,
+) -> None:
+    account, delivery = operation.account, trade.delivery
+    if account not in (delivery.giver, delivery.taker):
+        raise Refused(Reason.NOT_A_PARTICIPANT, "the buyer or the seller allocates a block")
+    quantities = [each.quantity for each in operation.allocations]
+    require_amount(min(quantities))
+    if sum(quantities) != delivery.amount:
+        wanted = amount_text(delivery.amount, require_asset(books, delivery.asset).decimals)
+        raise Refused(Reason.BAD_PART, f"allocations must add up to {wanted}")
+    for leg in (each for each in trade.legs if account in (each.giver, each.taker)):
+        other = leg.taker if leg.giver == account else leg.giver
+        for heir in (each.account for each in operation.allocations):
+            # A customer may pay a commission to its own broker.
+            if heir == other or (not leg.is_charge and same_party(books, heir, other)):
+                raise Refused(Reason.SELF_TRADE)
+    if row.by not in operation.agreed_by and any(
+        deliverer == account for deliverer, _ in committed_to(books, block_trade, row)
+    ):
+        raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
+    silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
+    party_of = holder_of if block.has(Gate.FIRMS_ARE_RESPONSIBLE) else side_of
+    if silent and any(party_of(books, each.account) != party_of(books, account) for each in operation.allocations):
+        raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
+    market = market_of(books, row.calendar)
+    members = {side: member_of(books, market, side) for side in trade.sides} if market else {}
+    if any(each and each.is_in_default for each in members.values()):
+        raise Refused(Reason.BAD_PART, "a side is in default")
+    if silent and members.get(account) and any(each.account != account for each in operation.allocations):
+        raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
+    require_consent(books, block_trade, row, silent, delivery.asset, min(quantities))
+
+
+def _validate_market(
+    books: Books, block: BlockContext, operation: AllocateBlock, row: InstructionRow, trade: SplittableTrade
+) -> None:
+    if (market := market_of(books, row.calendar)) is None:
+        return
+    accounts = [*trade.sides, *[each.account for each in operation.allocations]]
+    if block.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, each) for each in accounts):
+        raise Refused(Reason.BAD_PART, "a side is in default")
+    if block.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in trade.sides:
+        raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
+
+
+def _add_allocations(
+    books: Books,
+    block: BlockContext,
+    operation: AllocateBlock,
+    identifier: bytes,
+    row: InstructionRow,
+    rest: SplittableTrade,
+    *,
+    first_number: int,
+) -> None:
+    """Cut each allocation from the rest of a block trade. It inherits its share of the limits, and the consents."""
+    reason = waiting_reason(require_calendar(books, row.calendar), row, block.time_ms)
+    reference = reference_of(books, row) if block.has(Gate.PLACE_OF_TRADE) else ""
+    for number, allocation in enumerate(operation.allocations, first_number):
+        numbers, whole = rest.numbers_in_piece(allocation.quantity), rest.delivery.amount
+        cut, rest = rest.cut(allocation.quantity)
+        swap = {operation.account: allocation.account}
+        legs = [replace(x, giver=swap.get(x.giver, x.giver), taker=swap.get(x.taker, x.taker)) for x in cut]
+        piece = add_piece(books, identifier, row, number, legs, reference)
+        pass_credit(books, identifier, row, piece, numbers)
+        cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
+        made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)
+        if block.has(Gate.FIRMS_ARE_RESPONSIBLE):
+            use_allocated(books, piece, made, cut)
+        if block.has(Gate.RECORDED_OBSTACLES):
+            _note_allocators(books, block, identifier, piece, legs, swap)
+        made = with_due(books, piece, made, DueKind.SETTLE, row.due_ms)
+        put_instruction(books, piece, replace(made, reason=reason))
+        for side in rest.sides:
+            pass_consent(books, identifier, row, side, piece, swap.get(side, side))
 
 
 def _note_allocators(

@@ -11,7 +11,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.entry.dates import require_before_cut_off, require_timely
-from p2pledger.market.features.settlement.entry.instructing import begin_instruction
+from p2pledger.market.features.settlement.entry.instructing import begin_instruction, validate_terms
 from p2pledger.market.features.settlement.entry.legs import Place, place_accepted, take_legs
 from p2pledger.market.features.settlement.lifecycle.ending import close
 from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm, take_back_holds
@@ -25,6 +25,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    accounts_in,
     affirmation_key,
     leg_key,
     legs_of,
@@ -67,49 +68,82 @@ class CorrectInstructionRule:
     def execute(self, books: Books, operation: CorrectInstruction, block: BlockContext) -> None:
         for code in (operation.code, Instruct.code):
             permissions.require(books, block, operation.by, code)
-        identifier, legs = operation.instruction, operation.legs
+        identifier = operation.instruction
         old = require_instruction(books, identifier)
-        if operation.by != old.by:
-            raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
-        if old.origin is Origin.VENUE and old.is_unmatched:
-            raise Refused(Reason.BAD_LEGS, "a venue cancels its report, and sends another")
-        if not can_be_resent(books, identifier, old):
-            require_open(old)
-        if old.matched is Matched.MATCHED:
-            raise Refused(Reason.ALREADY_MATCHED)
-        if old.processing is Processing.PENDING or old.leg_count > MAX_CORRECTED_LEGS or old.transformed_ms:
-            raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
-        require_unexpelled(books, [side for leg in legs for side in (leg.giver, leg.taker)])
-        counterparty = operation.counterparty or old.counterparty
+        _validate_correction(books, operation, old)
+
+        restated = _restate(operation, old)
         holders = _holders_after_correction(books, block, old, operation)
-        keeps_place = False
-        if block.has(Gate.FIRMS_MATCH):
-            keeps_place = old.is_unmatched and not old.conflict and _keeps_trade(books, old, operation)
-            end_rejection(books, identifier, old)
-            unlist(books, identifier, old)
-            take_back_holds(books, block, identifier, old.conflict)
-        close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
-        for account, _ in list(participants_of(books, identifier)):
-            books.put(AffirmationRow, affirmation_key(identifier, account), None)
-        for index in range(old.leg_count):
-            books.put(LegRow, leg_key(identifier, index), None)
-        terms = operation.reference, operation.trade_day, operation.settle_day, operation.calendar, old.tolerance
-        restated = Instruct(old.by, bytes(16), old.origin, counterparty, *terms, len(legs), legs, old.own_reference)
-        stating = operation if operation.venue or operation.otc else old
-        restated = replace(restated, venue=stating.venue, otc=stating.otc)
-        row = begin_instruction(books, block, identifier, restated)
         has_same_terms = block.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old, restated)
-        row = replace(row, entry=old.entry if has_same_terms else NEVER)
+        is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
+        was_timely = block.has(Gate.FIRMS_MATCH) and _keeps_trade(books, old, operation)
+
+        # From here on it is entered like a new instruction, whose checks must not find the old one.
+        _remove(books, block, identifier, old)
+        row = begin_instruction(books, block, identifier, validate_terms(books, block, restated))
         for account in holders:
             row = with_participant(books, identifier, row, account, affirmed=False)
-            books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(account == old.by, True))
-        row = replace(row, holds=len(holders), former_digests=old.former_digests or old.legs_digest)
-        row = replace(row, first_trade_day=old.first_trade_day or old.trade_day)
-        is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
-        take_legs(books, block, identifier, row, legs, self._place, is_changed=is_changed)
+            affirmation = AffirmationRow(affirmed=account == old.by, held=True)
+            books.put(AffirmationRow, affirmation_key(identifier, account), affirmation)
+        row = replace(
+            row,
+            entry=old.entry if has_same_terms else NEVER,
+            holds=len(holders),
+            former_digests=old.former_digests or old.legs_digest,
+            first_trade_day=old.first_trade_day or old.trade_day,
+        )
+        take_legs(books, block, identifier, row, operation.legs, self._place, is_changed=is_changed)
         require_before_cut_off(books, block, identifier, restated)
-        if not keeps_place:
+        if not was_timely:
             require_timely(books, block, identifier, restated)
+
+
+def _validate_correction(books: Books, operation: CorrectInstruction, old: InstructionRow) -> None:
+    if operation.by != old.by:
+        raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
+    if old.origin is Origin.VENUE and old.is_unmatched:
+        raise Refused(Reason.BAD_LEGS, "a venue cancels its report, and sends another")
+    if not can_be_resent(books, operation.instruction, old):
+        require_open(old)
+    if old.matched is Matched.MATCHED:
+        raise Refused(Reason.ALREADY_MATCHED)
+    if old.processing is Processing.PENDING or old.leg_count > MAX_CORRECTED_LEGS or old.transformed_ms:
+        raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
+    require_unexpelled(books, accounts_in(operation.legs))
+
+
+def _restate(operation: CorrectInstruction, old: InstructionRow) -> Instruct:
+    """Return the corrected instruction. It keeps its counterparty and its place of trade unless new ones are named."""
+    place = operation if operation.venue or operation.otc else old
+    return Instruct(
+        by=old.by,
+        salt=bytes(16),
+        origin=old.origin,
+        counterparty=operation.counterparty or old.counterparty,
+        reference=operation.reference,
+        trade_day=operation.trade_day,
+        settle_day=operation.settle_day,
+        calendar=operation.calendar,
+        tolerance=old.tolerance,
+        leg_count=len(operation.legs),
+        legs=operation.legs,
+        own_reference=old.own_reference,
+        venue=place.venue,
+        otc=place.otc,
+    )
+
+
+def _remove(books: Books, block: BlockContext, identifier: bytes, old: InstructionRow) -> None:
+    """Take an instruction out of all indexes, and delete its participants and legs."""
+    if block.has(Gate.FIRMS_MATCH):
+        end_rejection(books, identifier, old)
+        unlist(books, identifier, old)
+        take_back_holds(books, block, identifier, old.conflict)
+    close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
+    for account, _ in list(participants_of(books, identifier)):
+        books.put(AffirmationRow, affirmation_key(identifier, account), None)
+    for index in range(old.leg_count):
+        books.put(LegRow, leg_key(identifier, index), None)
 
 
 def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bool:
@@ -119,7 +153,9 @@ def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bo
 
 
 def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstruction) -> bool:
-    """Return whether a correction keeps the counterparty, common reference, trade date and assets."""
+    """Return whether a waiting instruction keeps its counterparty, common reference, trade date and assets."""
+    if not old.is_unmatched or old.conflict:
+        return False
     old_assets = {leg.asset for leg in legs_of(books, operation.instruction)}
     return (
         operation.counterparty in (b"", old.counterparty)

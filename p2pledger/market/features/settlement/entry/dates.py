@@ -1,4 +1,8 @@
-"""When an instruction may enter after its settlement date, a cut-off, a reorganisation or the duplicate window."""
+"""The day on which a new instruction can settle, and the limits for one that comes late.
+
+A firm's side may come after its settlement date, a cut-off, a reorganisation or the duplicate window, because its trade
+may still be open. The checks for those cases run after matching, when it is known whether the side has found a trade.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,7 @@ from p2pledger.market.features.settlement.rows import (
     leg_rule,
     principal_of,
     require_instruction,
+    settlement_day,
 )
 from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.rule import BlockContext, Refused
@@ -25,7 +30,24 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 
+def first_settlement_day(calendar: CalendarRow, block: BlockContext, operation: Instruct) -> tuple[int, str]:
+    """Return the first day on which a new instruction can settle, and the text that names any closed days before it.
+
+    That is its settlement date, unless the date has passed or is closed. Refuse with ``bad_value_date`` or ``late``.
+    """
+    day, today = operation.settle_day, calendar.day_of(block.time_ms)
+    if day < today and may_be_overdue(operation, calendar, block):
+        day = calendar.business_day_from(today)
+    if operation.settle_day < operation.trade_day or day < today:
+        raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, block.time_ms, block.rules_version)
+    if is_too_late_to_match(calendar, block, operation):
+        day = calendar.business_day_from(today + 1)  # For now. ``require_before_cut_off`` decides.
+    day, moved = calendar.moved_on(day)
+    return settlement_day(calendar, day, block.time_ms, block.rules_version), moved
+
+
 def may_be_late(block: BlockContext, operation: Instruct) -> bool:
+    """Return whether an instruction is one of the kind that may come late: small, complete and between two parties."""
     is_bilateral = operation.origin is Origin.PARTY and bool(operation.counterparty)
     is_small = len(operation.legs) == operation.leg_count <= LEGS_IN_BASE_COST
     return block.has(Gate.LATE_SIDES) and is_bilateral and is_small

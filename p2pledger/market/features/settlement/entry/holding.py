@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
 from p2pledger.market.features.settlement.lifecycle.holds import set_hold
 from p2pledger.market.features.settlement.matching.linking import require_no_conflict
-from p2pledger.market.features.settlement.rows import principal_of, require_participant
+from p2pledger.market.features.settlement.trade.record import load_participation
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.market.instructions import SetHold
 
@@ -29,7 +29,6 @@ class SetHoldRule:
 
     def execute(self, books: Books, operation: SetHold, block: BlockContext) -> None:
         permissions.require(books, block, operation.party, operation.code)
-        identifier, row = principal_of(books, operation.instruction)
-        require_participant(books, identifier, operation.party)
-        require_no_conflict(books, identifier, row)
-        set_hold(books, block, identifier, row, operation.party, on=operation.on)
+        part = load_participation(books, operation.instruction, operation.party)
+        require_no_conflict(books, part.trade, part.row)
+        set_hold(books, block, part.trade, part.row, part.account, on=operation.on)

@@ -1,4 +1,7 @@
-"""The rules that enter an instruction."""
+"""The rules that enter an instruction: *instruct* has its terms and first legs, and *add_legs* any further legs.
+
+``legs.py`` goes on from the last leg.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +15,8 @@ from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.entry.dates import (
-    is_too_late_to_match,
+    first_settlement_day,
     may_be_late,
-    may_be_overdue,
     require_before_cut_off,
     require_timely,
 )
@@ -25,11 +27,10 @@ from p2pledger.market.features.settlement.lifecycle.participants import with_par
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Processing,
-    day_refused,
+    accounts_in,
     expiry_ms,
     require_instruction,
     require_open,
-    settlement_day,
 )
 from p2pledger.market.features.settlement.search.repeats import require_equal_prices, require_no_repeat
 from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
@@ -67,29 +68,39 @@ class InstructRule:
         yield operation.by
 
     def execute(self, books: Books, operation: Instruct, block: BlockContext) -> None:
-        permissions.require(books, block, operation.by, operation.code)
-        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
         identifier = operation.id
-        for earlier in identifier, *repeated_ids(books, block, operation):
-            if (entered := books.row(InstructionRow, earlier)) is not None:
-                require_equal_prices(books, block, operation, earlier, entered)
-                raise Refused(Reason.IDENTIFIER_USED)
-            require_not_retired(books, earlier)
+        permissions.require(books, block, operation.by, operation.code)
+        require_unexpelled(books, accounts_in(operation.legs))
+        _require_unused_identifier(books, block, identifier, operation)
+        side = _with_implied_counterparty(books, block, operation)
+        if side.own_reference:
+            require_no_repeat(books, block, side)
+        row = validate_terms(books, block, side)
+
         note_private_id(books, block, operation)
-        if block.has(Gate.FIRMS_MATCH):
-            operation = _with_implied_counterparty(books, block, operation)
-            if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
-                books.put(
-                    MatchingUpgrade,
-                    MatchingUpgrade.key(),
-                    MatchingUpgrade(terms_height=int(block.has(Gate.PLACE_OF_TRADE))),
-                )
-        if operation.own_reference:
-            require_no_repeat(books, block, operation)
-        row = begin_instruction(books, block, identifier, operation)
-        take_legs(books, block, identifier, row, operation.legs, self._place)
-        require_before_cut_off(books, block, identifier, operation)
-        require_timely(books, block, identifier, operation)
+        _mark_start_of_matching(books, block)
+        row = begin_instruction(books, block, identifier, row)
+        take_legs(books, block, identifier, row, side.legs, self._place)
+
+        # A late side is allowed if it belongs to a trade, and only matching shows that.
+        require_before_cut_off(books, block, identifier, side)
+        require_timely(books, block, identifier, side)
+
+
+def _require_unused_identifier(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
+    """Refuse an instruction that has entered before, under this identifier or a private one, even if it has retired."""
+    for earlier in identifier, *repeated_ids(books, block, operation):
+        if (entered := books.row(InstructionRow, earlier)) is not None:
+            require_equal_prices(books, block, operation, earlier, entered)
+            raise Refused(Reason.IDENTIFIER_USED)
+        require_not_retired(books, earlier)
+
+
+def _mark_start_of_matching(books: Books, block: BlockContext) -> None:
+    """With a network's first instruction, record that it has no older ones for ``rekeying.py`` to upgrade."""
+    if block.has(Gate.FIRMS_MATCH) and books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
+        upgrade = MatchingUpgrade(terms_height=int(block.has(Gate.PLACE_OF_TRADE)))
+        books.put(MatchingUpgrade, MatchingUpgrade.key(), upgrade)
 
 
 def _with_implied_counterparty(books: Books, block: BlockContext, operation: Instruct) -> Instruct:
@@ -97,6 +108,8 @@ def _with_implied_counterparty(books: Books, block: BlockContext, operation: Ins
 
     That firm would have to agree in any case.
     """
+    if not block.has(Gate.FIRMS_MATCH):
+        return operation
     if operation.counterparty or not operation.own_reference or operation.origin is not Origin.PARTY:
         return operation
     block.effort.note(SlowPath.IMPLIED_COUNTERPARTY)
@@ -106,11 +119,10 @@ def _with_implied_counterparty(books: Books, block: BlockContext, operation: Ins
     return replace(operation, counterparty=others[0])
 
 
-def begin_instruction(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> InstructionRow:
-    """Check an instruction's parties and dates, and write its participants and task. Return its row, unwritten."""
+def validate_terms(books: Books, block: BlockContext, operation: Instruct) -> InstructionRow:
+    """Check an instruction's parties and dates. Return its row, which has no legs or participants yet."""
     require_in_window(books, operation.settle_day if may_be_late(block, operation) else operation.trade_day)
-    origin = operation.origin
-    if origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
+    if operation.origin is Origin.VENUE and not has_role(books, operation.by, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
     if operation.counterparty:
         require_account(books, operation.counterparty)
@@ -118,19 +130,11 @@ def begin_instruction(books: Books, block: BlockContext, identifier: bytes, oper
         if same_party(books, operation.by, operation.counterparty):
             raise Refused(Reason.SELF_TRADE)
     calendar = require_calendar(books, operation.calendar)
-    day, today = operation.settle_day, calendar.day_of(block.time_ms)
     note_entry(books, block, operation, calendar)
-    if day < today and may_be_overdue(operation, calendar, block):
-        day = calendar.business_day_from(today)
-    if operation.settle_day < operation.trade_day or day < today:
-        raise day_refused(Reason.BAD_VALUE_DATE, calendar, operation.trade_day, block.time_ms, block.rules_version)
-    if is_too_late_to_match(calendar, block, operation):
-        day = calendar.business_day_from(today + 1)
-    day, moved = calendar.moved_on(day)
-    day = settlement_day(calendar, day, block.time_ms, block.rules_version)
-    row = InstructionRow(
+    day, moved = first_settlement_day(calendar, block, operation)
+    return InstructionRow(
         operation.by,
-        origin,
+        operation.origin,
         operation.counterparty,
         operation.reference,
         operation.trade_day,
@@ -148,11 +152,16 @@ def begin_instruction(books: Books, block: BlockContext, identifier: bytes, oper
         venue=operation.venue,
         otc=operation.otc,
     )
-    if operation.own_reference:
-        books.put(NewSide, NewSide.key(side_subject(operation), identifier), NewSide())
-    row = with_participant(books, identifier, row, operation.by, affirmed=True)
-    if operation.counterparty:
-        row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
+
+
+def begin_instruction(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Make a new instruction's two parties its participants, and schedule its expiry. Return its row, unwritten."""
+    assert row.participants == row.legs_there == 0, "the row comes from validate_terms"
+    if row.own_reference:  # A repeat in the same block must find it.
+        books.put(NewSide, NewSide.key(side_subject(row), identifier), NewSide())
+    row = with_participant(books, identifier, row, row.by, affirmed=True)
+    if row.counterparty:
+        row = with_participant(books, identifier, row, row.counterparty, affirmed=False)
     return with_expiry(books, block, identifier, row)
 
 
@@ -182,5 +191,6 @@ class AddLegsRule:
         require_open(row)
         if row.processing is not Processing.PENDING or operation.first != row.legs_there:
             raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
-        require_unexpelled(books, [side for leg in operation.legs for side in (leg.giver, leg.taker)])
+        require_unexpelled(books, accounts_in(operation.legs))
+
         take_legs(books, block, operation.instruction, row, operation.legs, self._place)

@@ -1,4 +1,4 @@
-"""The entry of an instruction: its legs are checked, and with the last one it is accepted.
+"""Checks and stores an instruction's legs. With its last leg the instruction is *accepted*, and goes to matching.
 
 The core enters instructions on the same rows (``native/market/instruction_entry.c``): keep both in sync.
 """
@@ -62,75 +62,31 @@ def take_legs(
     *,
     is_changed: bool = True,
 ) -> None:
-    """Append legs to an instruction, and enter it once its last leg has arrived.
+    """Append legs to an instruction, and write its row. After its last leg, accept and ``place`` it.
 
     ``is_changed`` is false for a correction that changes nothing, whose sender has not caused a delay.
     """
-    if row.legs_there + len(legs) > row.leg_count:
-        raise Refused(Reason.BAD_LEGS, f"{row.leg_count} legs were announced")
-    from_venue = row.origin is Origin.VENUE
-    is_whole = len(legs) == row.leg_count
-    known: set[bytes] = set()
-    kinds: dict[bytes, AssetKind] = {}
-    for index, leg in enumerate(legs, row.legs_there):
-        try:
-            if leg.amount == 0:
-                raise Refused(Reason.ZERO_AMOUNT)
-            if leg.giver == leg.taker or (from_venue and same_party(books, leg.giver, leg.taker)):
-                raise Refused(Reason.SELF_TRADE)
-            for account in (leg.giver, leg.taker):
-                if account not in known:
-                    require_account(books, account)
-                    require_no_program(books, account)
-                    known.add(account)
-            if leg.asset not in kinds:
-                kinds[leg.asset] = require_asset(books, leg.asset).kind
-                if kinds[leg.asset] is AssetKind.SECURITY and not (is_whole and may_match_late(block, row)):
-                    require_present_units(books, [leg.asset], row.trade_day)
-                if from_venue and kinds[leg.asset] is AssetKind.SECURITY:
-                    require_on(books, leg.asset, holder_of(books, row.by))
-            require_deliverable(books, leg.asset, leg.giver, leg.taker)
-        except Refused as refusal:
-            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
-        books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
-    for deliverer in dict.fromkeys(leg.giver for leg in legs):
-        row = with_participant(
-            books, identifier, row, deliverer, affirmed=from_venue and has_authorised(books, row.by, deliverer)
-        )
-    row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
-    if row.legs_there == row.leg_count:
-        if from_venue and len(legs) < row.leg_count and block.has(Gate.REVOKED_AUTHORITY_ENDS):
-            row = without_authority(books, identifier, row, only_revoked=True)
-        if block.has(Gate.LABELLED_CHARGES):
-            write_labels(books, identifier, row)
-        if row.venue or row.otc:
-            _require_valid_place(books, identifier, row)
-        _enter(books, block, identifier, row, place, is_changed=is_changed)
-    else:
+    assert row.processing is Processing.PENDING, "an accepted instruction has all of its legs"
+    _validate_legs(books, block, row, legs)
+    row = _append_legs(books, identifier, row, legs)
+    if row.legs_there < row.leg_count:
         put_instruction(books, identifier, row)
+        return
 
-
-def _enter(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, place: Place, *, is_changed: bool
-) -> None:
-    """Accept an instruction whose legs are complete, and match it with its counterpart or let it wait for one."""
-    calendar = require_calendar(books, row.calendar)
-    row = moved_on(books, row)
-    day = settlement_day(calendar, row.effective_day, block.time_ms, block.rules_version)
-    row = replace(
-        row,
-        processing=Processing.ACCEPTED,
-        entry=row.entry if row.entry != NEVER else Moment(block.height, block.time_ms),
-        effective_day=day,
-        settle_from_ms=calendar.opening_ms(day),
-        calendar_version=calendar.version,
-    )
+    came_in_steps = len(legs) < row.leg_count
+    if row.origin is Origin.VENUE and came_in_steps and block.has(Gate.REVOKED_AUTHORITY_ENDS):
+        row = without_authority(books, identifier, row, only_revoked=True)
+    if block.has(Gate.LABELLED_CHARGES):
+        write_labels(books, identifier, row)
+    if row.venue or row.otc:
+        _require_valid_place(books, identifier, row)
+    row = _as_accepted(books, block, row)
     if names_defaulter(books, block, identifier, row):
         # A status, not a refusal: a venue's other trades in the same transaction stand.
         block.effort.note(SlowPath.DEFAULTER)
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
-        return
-    place(books, block, identifier, row, row.by if is_changed else b"")
+    else:
+        place(books, block, identifier, row, row.by if is_changed else b"")
 
 
 def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
@@ -141,6 +97,61 @@ def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: In
         place_instruction(books, block, identifier, row, last)
     else:
         match_if_all_agree(books, block, identifier, row)
+
+
+def _validate_legs(books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[Leg]) -> None:
+    """Refuse the first of an instruction's next legs that is invalid, and name its number."""
+    if row.legs_there + len(legs) > row.leg_count:
+        raise Refused(Reason.BAD_LEGS, f"{row.leg_count} legs were announced")
+    from_venue = row.origin is Origin.VENUE
+    may_have_old_units = len(legs) == row.leg_count and may_match_late(block, row)
+    checked_accounts, checked_assets = set[bytes](), set[bytes]()
+    for index, leg in enumerate(legs, row.legs_there):
+        try:
+            if leg.amount == 0:
+                raise Refused(Reason.ZERO_AMOUNT)
+            if leg.giver == leg.taker or (from_venue and same_party(books, leg.giver, leg.taker)):
+                raise Refused(Reason.SELF_TRADE)
+            for account in (leg.giver, leg.taker):
+                if account not in checked_accounts:
+                    checked_accounts.add(account)
+                    require_account(books, account)
+                    require_no_program(books, account)
+            if leg.asset not in checked_assets:
+                checked_assets.add(leg.asset)
+                is_security = require_asset(books, leg.asset).kind is AssetKind.SECURITY
+                if is_security and not may_have_old_units:
+                    require_present_units(books, [leg.asset], row.trade_day)
+                if is_security and from_venue:
+                    require_on(books, leg.asset, holder_of(books, row.by))
+            require_deliverable(books, leg.asset, leg.giver, leg.taker)
+        except Refused as refusal:
+            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+
+
+def _append_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> InstructionRow:
+    """Write legs, and make their deliverers participants. Return the instruction's row, unwritten."""
+    for index, leg in enumerate(legs, row.legs_there):
+        books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
+    for deliverer in dict.fromkeys(leg.giver for leg in legs):
+        has_agreed = row.origin is Origin.VENUE and has_authorised(books, row.by, deliverer)
+        row = with_participant(books, identifier, row, deliverer, affirmed=has_agreed)
+    return replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
+
+
+def _as_accepted(books: Books, block: BlockContext, row: InstructionRow) -> InstructionRow:
+    """Return a complete instruction's row with its time of entry. The date is checked again, as legs may take days."""
+    calendar = require_calendar(books, row.calendar)
+    row = moved_on(books, row)
+    day = settlement_day(calendar, row.effective_day, block.time_ms, block.rules_version)
+    return replace(
+        row,
+        processing=Processing.ACCEPTED,
+        entry=row.entry if row.entry != NEVER else Moment(block.height, block.time_ms),
+        effective_day=day,
+        settle_from_ms=calendar.opening_ms(day),
+        calendar_version=calendar.version,
+    )
 
 
 def _require_valid_place(books: Books, identifier: bytes, row: InstructionRow) -> None:

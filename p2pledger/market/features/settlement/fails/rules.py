@@ -71,6 +71,8 @@ class SetFailRulesRule:
                 raise Refused(Reason.BAD_FAIL_RULES, f"{asset_text(named.asset)} is no security")
             if named.category and named.category not in categories:
                 raise Refused(Reason.BAD_FAIL_RULES, f"category {named.category} has no rate")
+
+        for named in operation.securities:
             key = CategoryRow.key(market, named.asset)
             books.put(CategoryRow, key, CategoryRow(named.category) if named.category else None)
         terms = replace(operation, securities=())

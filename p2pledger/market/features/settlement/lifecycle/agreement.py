@@ -1,23 +1,14 @@
-"""Affirmation, matching and expiry of an instruction.
+"""The match, by which an instruction becomes a trade, and its settlement is scheduled.
 
-**Affirmation.** An instruction's maker agrees by entering it. The counterparty, if named, and every deliverer affirm
-the digest of its dates and legs, each in a separate transaction. Each is a *participant* with a row in AFFIRMATIONS,
-which also holds its hold flag and cancellation request. An account can give a venue standing authorisation, and then
-need not affirm that venue's instructions if they move a security. (That row is also in AFFIRMATIONS, under the venue's
-account.)
+    an instruction                   is matched when
+    with a counterparty              that enters a matching instruction, or affirms this one
+    without a counterparty           all participants have affirmed
+    from a venue                     it arrives
 
-    matched when     the counterparty affirms, or enters a matching instruction
-                     no counterparty is named: all participants have affirmed
-                     it comes from a venue: on arrival
-    can be locked    when it is matched, all participants have affirmed, and it is not on hold
+A matched trade can settle once all participants have affirmed, and none holds it.
 
-**Two matching instructions** merge. The seller's (the receiver of the first cash leg) is the *principal*, since its
-cash amount prevails within the tolerance; without cash, the earlier one is. Every change to the principal is written to
-both rows, and an operation that names either acts on the principal.
-
-**Cancellation** needs only the maker before matching. Afterwards it needs both parties, or all participants if there
-are not exactly two. A locked instruction cannot be cancelled. From rules version 7 on, a participant that has not
-agreed can reject the instruction alone, since it could never settle without that participant.
+Two matching instructions form a *pair*. One is the *principal*, and the other follows it: each change of status is
+written to both rows, and an operation that names either acts on the principal.
 
 The core enters and matches bilateral trades on the same rows (``native/market/instruction_entry.c``): keep both in
 sync.
@@ -44,7 +35,6 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     participants_of,
     put_instruction,
-    require_instruction,
     waiting_reason,
     with_due,
 )
@@ -61,7 +51,10 @@ from p2pledger.primitives.names import AssetKind
 def match_instruction(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
 ) -> None:
-    """Mark an instruction as matched, and schedule its settlement. ``last`` is the side that came last, if any."""
+    """Make an instruction a trade: count it toward its sides' limits, schedule its settlement and write its row.
+
+    ``last`` is the account that has completed the match, if any. It pays the penalty if the match is late.
+    """
     use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
     calendar = require_calendar(books, row.calendar)
     note_match(block, calendar, row)
@@ -70,8 +63,14 @@ def match_instruction(
     due_ms = first_attempt_ms(books, calendar, row.effective_day, block.time_ms, block.rules_version, is_ready=is_ready)
     row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
     reason = waiting_reason(calendar, row, block.time_ms)
-    put_instruction(books, identifier, replace(row, matched=Matched.MATCHED, reason=reason, rule="", firms=b""))
-    note_agreement(books, block, identifier, require_instruction(books, identifier), last)
+    matched = replace(row, matched=Matched.MATCHED, reason=reason, rule="", firms=b"")
+    put_instruction(books, identifier, matched)
+    note_agreement(books, block, identifier, matched, last)
+    _list_for_later_instructions(books, block, identifier, row)
+
+
+def _list_for_later_instructions(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """List a new trade by its common reference and by its terms, so that a later side or report can find it."""
     if block.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
     may_be_sought = not (row.pair and books.is_empty(Table.VENUES))  # Only a venue's report seeks a pair by its terms.
@@ -93,30 +92,41 @@ def merge_pair(
     books: Books,
     block: BlockContext,
     principal: bytes,
-    head: InstructionRow,
+    row: InstructionRow,
     follower: bytes,
-    tail: InstructionRow,
+    follower_row: InstructionRow,
     last: bytes,
 ) -> None:
-    """Make one of two matching instructions follow the other, and match them. ``last`` answers for a late match."""
-    by_firm = block.has(Gate.FIRMS_MATCH)
-    tail = with_due(books, follower, tail, None, 0)
-    same_legs = head.legs_digest == tail.legs_digest
+    """Make one of two matching instructions follow the other, and match them. ``last`` pays for a late match."""
+    follower_row = with_due(books, follower, follower_row, None, 0)
+    row = _with_followers_consents(books, block, principal, row, follower, follower_row)
+    books.put(InstructionRow, follower, replace(follower_row, pair=principal, is_principal=False))
+
+    calendar = require_calendar(books, row.calendar)
+    note_change(block, row, follower_row)
+    note_match(block, calendar, row)
+    row = moved_on(books, row)
+    day = max(row.effective_day, follower_row.effective_day)
+    row = replace(row, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
+    if may_match_late(block, row):
+        row = with_missed_transformations(books, block, principal, row)
+    match_instruction(books, block, principal, row, last)
+
+
+def _with_followers_consents(
+    books: Books, block: BlockContext, principal: bytes, row: InstructionRow, follower: bytes, other: InstructionRow
+) -> InstructionRow:
+    """Copy the follower's affirmations and holds to the principal, and return the principal's row, unwritten.
+
+    The follower's own firm accepts the principal's cash within the tolerance. Any other participant has affirmed only
+    the legs that it saw, and must affirm again if they differ.
+    """
+    has_same_legs = row.legs_digest == other.legs_digest
     for account, affirmation in list(participants_of(books, follower)):
-        # The sender's firm accepts the counterpart within the tolerance. Others affirmed only the legs that they saw.
-        is_own = by_firm and holder_of(books, account) == holder_of(books, tail.by)
-        agrees = account == tail.by or (affirmation.affirmed and (same_legs or is_own))
-        head = carry(books, principal, head, account, AffirmationRow(agrees, affirmation.held))
-    books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
-    calendar = require_calendar(books, head.calendar)
-    note_change(block, head, tail)
-    note_match(block, calendar, head)
-    head = moved_on(books, head)
-    day = max(head.effective_day, tail.effective_day)
-    head = replace(head, pair=follower, effective_day=day, settle_from_ms=calendar.opening_ms(day))
-    if may_match_late(block, head):
-        head = with_missed_transformations(books, block, principal, head)
-    match_instruction(books, block, principal, head, last)
+        is_of_firm = block.has(Gate.FIRMS_MATCH) and holder_of(books, account) == holder_of(books, other.by)
+        agrees = account == other.by or (affirmation.affirmed and (has_same_legs or is_of_firm))
+        row = carry(books, principal, row, account, AffirmationRow(agrees, affirmation.held))
+    return row
 
 
 def is_seller(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:

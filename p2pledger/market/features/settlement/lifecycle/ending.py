@@ -1,4 +1,7 @@
-"""Ends an instruction that will not settle."""
+"""Ends an instruction that will not settle: it frees its limits, and leaves the queue, the indexes and its task.
+
+``entry/cancelling.py`` decides who may cancel an instruction. A locked one can only be ended by a regulatory order.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The participants of an instruction, and whether they can still trade."""
+"""The participants of an instruction: the accounts that must agree before it can settle.
+
+They are its sender, its counterparty if it names one, and every deliverer. Each has an ``AffirmationRow``, with its
+affirmation, its hold and its request to cancel. The instruction's row counts them.
+
+The sender agrees by entering the instruction. The others *affirm* the digest of its dates and legs, or enter a matching
+instruction. An account can also give a venue standing authority, and then need not affirm that venue's instructions if
+they move a security.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +19,7 @@ from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
+    accounts_in,
     affirmation_key,
     legs_of,
     require_participant,
@@ -37,7 +46,7 @@ def with_participant(
 def carry(
     books: Books, identifier: bytes, row: InstructionRow, account: bytes, affirmation: AffirmationRow
 ) -> InstructionRow:
-    """Copy a participant's affirmation and hold from the following instruction of a pair to the principal."""
+    """Add an affirmation and a hold to those that an account has in an instruction. Return its row, unwritten."""
     row = with_participant(books, identifier, row, account, affirmed=False)
     key = affirmation_key(identifier, account)
     present = require_participant(books, identifier, account)
@@ -69,7 +78,7 @@ def require_able_to_trade(books: Books, block: BlockContext, identifier: bytes, 
 
     The checks of its counterpart cover only the accounts that the counterpart names.
     """
-    accounts = [account for leg in legs_of(books, identifier) for account in (leg.giver, leg.taker)]
+    accounts = accounts_in(legs_of(books, identifier))
     require_unexpelled(books, [row.by, *accounts])
     if names_defaulter(books, block, identifier, row):
         raise Refused(Reason.BAD_NETTING, IN_DEFAULT)

@@ -49,8 +49,7 @@ class Rejection(PartRow):
 
 
 def rejection_of(books: Books, identifier: bytes, row: InstructionRow) -> Rejection | None:
-    is_rejected = row.rule in (REJECTED_BY_PARTICIPANT, CANNOT_TRADE)
-    return books.row(Rejection, Rejection.key(row.by, identifier)) if is_rejected else None
+    return books.row(Rejection, Rejection.key(row.by, identifier)) if row.was_rejected else None
 
 
 def can_be_resent(books: Books, identifier: bytes, row: InstructionRow) -> bool:

@@ -79,16 +79,17 @@ class Decision:
 
 
 def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
-    """Compare a side with the existing trades, or by reference with ``only`` that one."""
-    classes = key.bit_of(books, side.sender), BOTH_FIRMS
+    """Compare a side with the trades that its firm has not booked. ``only`` limits a search by reference to one."""
+    unbooked = key.bit_of(books, side.sender), BOTH_FIRMS  # The classes of those trades, in ``trade_keys.py``.
     if key.reference:
         list_earlier_trades(books, block, key)
-        decision = _compare_with_trades(books, block, side, key, listed(books, key, *classes, only=only))
+        decision = _compare_with_trades(books, block, side, key, listed(books, key, *unbooked, only=only))
         if decision.answer is not Answer.NEW:
             return decision
     elif side.row.venue:
-        equal = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *classes)
+        equal = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *unbooked)
         decision = _compare_with_trades(books, block, side, key, equal)
+        # Without a reference, a trade that differs is simply another one.
         return Decision(Answer.NEW) if decision.answer is Answer.CONFLICT else decision
     if trade := doubted_trade(books, block, side, key):
         return Decision(Answer.CONFLICT, trade, is_in_doubt=True)
@@ -127,12 +128,17 @@ def _compare_with_trades(
             if (link := compare_side(books, key, side, trade, agreed)) is None:
                 conflict = conflict or Decision(Answer.CONFLICT, trade.id)
                 continue
-            apart = sum(abs(one.amount - other.amount) for one, other in zip(link.legs, side.legs, strict=True))
-            distance = not has_own_accounts(books, key, side, link), apart
+            distance = _distance(books, key, side, link)
             equal.append((distance, Decision(Answer.COUNTERPART, trade.id, link)))
             if not any(distance):
                 break
     return min(equal, key=itemgetter(0))[1] if equal else conflict or repeat or Decision(Answer.NEW)
+
+
+def _distance(books: Books, key: TradeKey, side: TradeRecord, link: Link) -> tuple[bool, int]:
+    """Rank an equal trade: first by whether it has other accounts than the side, then by the difference in cash."""
+    apart = sum(abs(one.amount - other.amount) for one, other in zip(link.legs, side.legs, strict=True))
+    return not has_own_accounts(books, key, side, link), apart
 
 
 def _may_be_its_place(books: Books, side: TradeRecord, trade: TradeRecord, key: TradeKey) -> bool:

@@ -16,6 +16,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     IsoReason,
+    Situation,
     affirmation_key,
     legs_of,
     participants_of,
@@ -55,7 +56,6 @@ from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import IN_DOUBT
 
 
 def sides_with(books: Books, block: BlockContext, key: TradeKey, *classes: int, besides: bytes = b"") -> list[bytes]:
@@ -70,18 +70,16 @@ def sides_with(books: Books, block: BlockContext, key: TradeKey, *classes: int, 
 def link_side(
     books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, principal: TradeId, link: Link
 ) -> None:
-    """Make a side follow its trade. It affirms for its accounts if it states exactly what they deliver."""
+    """Make a side follow its trade, which takes over the side's holds, consents, affirmations and new charges."""
     pass_holds(books, block, side.id, side.sender, principal)
     pass_consents(books, key, side.id, side.row, principal)
-    trade, own_bit = require_instruction(books, principal), key.bit_of(books, side.sender)
-    if trade.is_open and has_own_accounts(books, key, side, link):
-        for account, affirmation in list(participants_of(books, side.id)):
-            is_own = affirmation.affirmed and key.bit_of(books, account) == own_bit
-            if is_own and states_all_deliveries(link.agreed, account, link.legs):
-                trade = with_affirmation(books, block, principal, trade, account)
+    trade = _with_sides_affirmations(books, block, key, side, principal, link)
+
     row = with_due(books, side.id, side.row, None, 0)
     row = replace(row, calendar=trade.calendar, pair=principal, is_principal=False)
     restate(books, side.id, row, row.counterparty, link.legs)
+
+    # The trade's listings say which firms have yet to book it, so both are written again.
     terms = terms_key(books, key, trade, link.agreed)
     by_terms = unlist_by_terms(books, terms, principal, *UNBOOKED)
     trade = replace(trade, links=trade.links + side.id)
@@ -91,17 +89,40 @@ def link_side(
         list_by_terms(books, key, principal, trade, by_terms.legs, is_reported=True)
     if key.reference:
         list_side(books, key, side.id, trade.origin)
-    named = key._replace(reference=key.reference or trade.reference)
-    if listing := find_listing(books, named, principal):
-        books.put(KeyedInstruction, listing[0], None)
-        list_trade(books, named, principal, trade, listing[1].legs)
-    for doubtful, _ in with_equal_terms(books, terms, AWAITING_REPORT + own_bit):
+    _relist_by_reference(books, key._replace(reference=key.reference or trade.reference), principal, trade)
+
+    # The firm has its booking now, so its other sides with these terms are no longer in doubt.
+    for doubtful, _ in with_equal_terms(books, terms, AWAITING_REPORT + key.bit_of(books, side.sender)):
         if (other := books.row(InstructionRow, doubtful)) and other.conflict == principal:
             schedule(books, block.time_ms, DueKind.PLACE_AGAIN, doubtful)
 
 
+def _with_sides_affirmations(
+    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, principal: TradeId, link: Link
+) -> InstructionRow:
+    """Affirm a trade for each account of the side's firm whose deliveries the side states exactly.
+
+    Return the trade's row, unwritten.
+    """
+    trade, own_bit = require_instruction(books, principal), key.bit_of(books, side.sender)
+    if trade.is_open and has_own_accounts(books, key, side, link):
+        for account, affirmation in list(participants_of(books, side.id)):
+            is_own = affirmation.affirmed and key.bit_of(books, account) == own_bit
+            if is_own and states_all_deliveries(link.agreed, account, link.legs):
+                trade = with_affirmation(books, block, principal, trade, account)
+    return trade
+
+
+def _relist_by_reference(books: Books, key: TradeKey, principal: TradeId, trade: InstructionRow) -> None:
+    if found := find_listing(books, key, principal):
+        row_key, listing = found
+        books.put(KeyedInstruction, row_key, None)
+        list_trade(books, key, principal, trade, listing.legs)
+
+
 def put_conflicting(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:
-    if books.row(InstructionRow, trade) and side.rule != IN_DOUBT:
+    """Write a side that can neither follow this trade nor match. It waits for a correction or an answer."""
+    if books.row(InstructionRow, trade) and side.situation is not Situation.IN_DOUBT:
         pass_consents(books, key, identifier, side, trade)
     if key.reference:
         list_side(books, key, identifier)
@@ -120,6 +141,7 @@ def pass_consents(books: Books, key: TradeKey, identifier: bytes, side: Instruct
 def with_affirmation(
     books: Books, block: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
 ) -> InstructionRow:
+    """Affirm a matched trade for an account, unless it has affirmed. Return the trade's row, unwritten."""
     affirmation = require_participant(books, identifier, account)
     if affirmation.affirmed:
         return trade
@@ -145,9 +167,10 @@ def conflicting_trade(books: Books, identifier: bytes, side: InstructionRow) -> 
 
 
 def require_no_conflict(books: Books, identifier: bytes, side: InstructionRow) -> None:
-    """Refuse an operation on a side that would leave the trade which it may mean untouched."""
+    """Refuse an operation on a conflicting side. Its sender may mean the trade, which the operation would not reach."""
     if not side.is_open:
         return
-    if trade := side.conflict if side.origin is Origin.VENUE else conflicting_trade(books, identifier, side):
-        how = "it may be trade" if side.rule == IN_DOUBT else "it differs from its trade"
+    trade = side.conflict if side.origin is Origin.VENUE else conflicting_trade(books, identifier, side)
+    if trade:
+        how = "it may be trade" if side.situation is Situation.IN_DOUBT else "it differs from its trade"
         raise Refused(Reason.NOT_MATCHED, f"{how} {trade.hex()[:16]}")

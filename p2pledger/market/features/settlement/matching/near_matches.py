@@ -23,7 +23,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.rows import REPLACED, InstructionRow, Processing, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, Processing, legs_of
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.repeats import has_terms, settled_in_parts
 from p2pledger.market.features.settlement.search.statements import statement_of
@@ -108,7 +108,7 @@ def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, Instructi
     listed, rivals = record.instructions if record else b"", dict[bytes, InstructionRow | None]()
     for at in reversed(range(0, len(listed), 32)):
         row = books.row(InstructionRow, identifier := listed[at : at + 32])
-        if row is None or row.processing is Processing.ACCEPTED or row.rule in REPLACED:
+        if row is None or row.processing is Processing.ACCEPTED or row.is_replaced:
             rivals[identifier] = row
         elif settled_in_parts(books, identifier, row):
             rivals[identifier] = None

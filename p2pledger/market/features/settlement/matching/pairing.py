@@ -1,5 +1,7 @@
 """Joins the two halves of a pair. Each firm chooses its own accounts, and the seller's amounts settle.
 
+The *head* is the half that becomes the principal, and the *tail* the one that follows it.
+
 The core does the same (``native/market/firms.c`` and ``instruction_entry.c``): keep both in sync.
 """
 
@@ -29,10 +31,13 @@ from p2pledger.primitives.reasons import Reason
 
 
 def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeRecord, last: bytes = b"") -> None:
-    """Match two instructions that agree. ``last`` has just entered or changed its terms, and answers for a delay."""
-    is_head = is_seller(books, new.row, new.principal_legs)
-    is_head &= not is_seller(books, waiting.row, waiting.principal_legs)
-    head, tail = (new, waiting) if is_head else (waiting, new)
+    """Match two instructions that agree. ``last`` has just entered or changed its terms, and pays for a late match.
+
+    The seller's instruction becomes the principal, so its cash amount settles. Otherwise the waiting one does.
+    """
+    new_sells = is_seller(books, new.row, new.principal_legs)
+    waiting_sells = is_seller(books, waiting.row, waiting.principal_legs)
+    head, tail = (new, waiting) if new_sells and not waiting_sells else (waiting, new)
     if head.row.firms or tail.row.firms or charges_of(tail.legs):
         head_row, tail_row = _reconcile(books, block, head, tail)
     else:  # Both name the same accounts, apart from the head's charges.
@@ -90,6 +95,5 @@ def _exchange_accounts(
 def _late_sender(books: Books, new: InstructionRow, waiting: InstructionRow) -> bytes:
     """Return the sender of the later instruction, if that came after the cut-off of its settlement date."""
     later = new if new.entry.height >= waiting.entry.height else waiting
-    return (
-        later.by if later.entry.time_ms > require_calendar(books, later.calendar).cut_off_ms(later.settle_day) else b""
-    )
+    cut_off_ms = require_calendar(books, later.calendar).cut_off_ms(later.settle_day)
+    return later.by if later.entry.time_ms > cut_off_ms else b""

@@ -1,7 +1,15 @@
-"""Places an instruction of one firm with another: it is linked, matched or conflicting, or it waits.
+"""Places one firm's instruction with another. The first line that applies decides.
 
-``decision.py`` compares it with existing trades. A new one seeks its counterpart, unless it names a venue. A valid side
-that cannot proceed waits with its time of entry, and is placed again.
+    the instruction                                     result
+    has a firm whose accounts are being registered      it waits, and is placed again in the next block
+    states an existing trade (``decision.py``)          it is linked to that trade
+    differs from its trade, or may repeat one           it waits as a conflict, and can match nothing else
+    names a venue                                       it waits for the venue's report
+    equals a waiting instruction of the other firm      the two are paired (``pairing.py``)
+    none of these                                       it waits for its counterpart
+
+The first four lines apply only to a side with a trade key. A valid side that cannot proceed, as under a full limit,
+keeps its time of entry, and is placed again later.
 
 The core places the instructions that are new (``native/market/instruction_entry.c``): keep both in sync.
 """
@@ -38,7 +46,7 @@ from p2pledger.market.features.settlement.search.firms import with_clients, with
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.trade.added_charges import require_permitted_charges
-from p2pledger.market.features.settlement.trade.record import TradeRecord, record_of
+from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     SIDE,
     KeyedInstruction,
@@ -69,31 +77,177 @@ _OBSTACLES: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED, Reason.BAD_NETTING)
 def place_instruction(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b"", *, is_new: bool = True
 ) -> None:
-    """Link, match or list a complete bilateral instruction that is in no index yet. ``last`` is as in ``pair``.
+    """Link, pair or list an instruction that is in no index yet, and write its row.
 
-    If its link to a trade is refused, a new instruction is refused too. One that was on the ledger already stays, as a
-    conflict.
+    ``last`` is its sender if that has just entered or changed the terms, and so pays for a late match. ``is_new`` is
+    false for an instruction that was on the ledger before, and so cannot be refused for its link any more.
     """
-    row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
-    side = record_of(books, identifier, with_clients(books, identifier, row))
+    assert row.is_bilateral, "a venue's report and an instruction without a counterparty are placed elsewhere"
+    assert row.is_unmatched, "only an accepted instruction is placed, and only until it has matched"
+    row = with_own_affirmations(books, identifier, row)
+    row = with_clients(books, identifier, with_firms(books, identifier, row))
+    side = record_of(books, identifier, row)
     if is_new and (charges := side.charges):
-        require_permitted_charges(books, block, row.by, side.legs, charges)
-    note_side(books, block, side.row)
+        require_permitted_charges(books, block, side.sender, side.legs, charges)
+    note_side(books, block, row)
+
     key = subject_of(books, identifier, row) if row.is_side else None
-    if key and waits_for_registration(books, block, side, key):
+    if key is None:
+        _pair_or_wait(books, block, side, last)
         return
-    if key and _follow_decision(books, block, key, side, decide_side(books, block, side, key), is_new=is_new):
+    if waits_for_registration(books, block, side, key):
         return
-    other = b""
-    if key and row.venue:
-        put_instruction(books, identifier, replace(side.row, reason=IsoReason.CMIS))
-        if not key.reference:
-            list_side_by_terms(books, key, identifier, side.row)
+    decision = decide_side(books, block, side, key)
+    if decision.answer is not Answer.NEW:
+        _attach_to_trade(books, block, key, side, decision, is_new=is_new)
+    elif row.venue:
+        _wait_for_report(books, key, side)
     else:
-        other = _match_or_wait(books, block, side, last)
-    # One half of a pair stands for both.
-    if key and key.reference and not (other and books.row(KeyedInstruction, key.row_key(SIDE, other))):
-        list_side(books, key, identifier)
+        counterpart = _pair_or_wait(books, block, side, last)
+        # One half of a pair stands for both.
+        if key.reference and not (counterpart and books.row(KeyedInstruction, key.row_key(SIDE, counterpart))):
+            list_side(books, key, side.id)
+
+
+def _wait_for_report(books: Books, key: TradeKey, side: TradeRecord) -> None:
+    """List a side where its venue's report will look: under its common reference, or else under its terms."""
+    put_instruction(books, side.id, replace(side.row, reason=IsoReason.CMIS))
+    if key.reference:
+        list_side(books, key, side.id)
+    else:
+        list_side_by_terms(books, key, side.id, side.row)
+
+
+def _attach_to_trade(
+    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision, *, is_new: bool
+) -> None:
+    """Link a side to the trade that it has found, or write it as conflicting.
+
+    If that is refused, a new side is refused too, unless only a limit lacks room. Any other side stays as a conflict.
+    """
+    assert decision.answer is not Answer.NEW, "the side has found no trade"
+    if decision.is_in_doubt:
+        _put_in_doubt(books, key, side, decision.trade)
+        return
+    mark = books.savepoint()
+    try:
+        if decision.answer is Answer.REPEAT:
+            raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
+        if decision.link:
+            link_side(books, block, key, side, decision.trade, decision.link)
+            return
+        pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
+    except Refused as refusal:
+        lacks_room = refusal.reason is Reason.OVER_LIMIT
+        if is_new and not lacks_room:
+            raise
+        books.roll_back_to(mark)
+        _put_unlinked(books, block, key, side, decision.trade, retries=lacks_room)
+    else:
+        put_conflicting(books, key, side.id, side.row, decision.trade)
+
+
+def _put_unlinked(
+    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, trade: TradeId, *, retries: bool
+) -> None:
+    """Write a side as conflicting after a refused link. Otherwise it could match, and settle beside its trade."""
+    with suppress(Refused):
+        pass_holds(books, block, side.id, side.sender, trade, is_conflicting=True)
+    if retries:
+        retry_later(books, block, side)
+    put_conflicting(books, key, side.id, replace(side.row, rule=LINK_REFUSED), trade)
+
+
+def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: TradeId) -> None:
+    put_conflicting(books, key, side.id, replace(side.row, rule=IN_DOUBT), trade)
+    list_side_by_terms(books, key, side.id, side.row)
+
+
+def _pair_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: bytes) -> TradeId | None:
+    """Pair an instruction and return its counterpart, or let it wait for one."""
+    row = side.row
+    statement = statement_of(books, side.id, row, with_accounts=True)
+    if other := _take_counterpart(books, block, side, statement):
+        note_side(books, block, other.row)
+        if (obstacle := _try_to_pair(books, block, side, other, last)) is None:
+            return other.id
+        # Both wait, and show the obstacle.
+        block.effort.note(SlowPath.PAIRING_REFUSED)
+        row = replace(row, rule=truncate_rule_name(MATCH_REFUSED + obstacle))
+        match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
+        put_instruction(books, other.id, replace(other.row, rule=row.rule))
+        retry_later(books, block, side)
+    match_index.add(books, side.id, statement)
+    wait_for_counterpart(books, block, side.id, row, match_index.nearest(books, statement, ends_at_large=True))
+    return None
+
+
+def _try_to_pair(books: Books, block: BlockContext, side: TradeRecord, other: TradeRecord, last: bytes) -> str | None:
+    """Pair two instructions. If one of ``_OBSTACLES`` stops a side, write nothing and return the refusal's rule."""
+    mark = books.savepoint()
+    try:
+        pair(books, block, side, other, last)
+    except Refused as refusal:
+        if not side.row.is_side or refusal.reason not in _OBSTACLES:
+            raise
+        books.roll_back_to(mark)
+        return refusal.rule
+    return None
+
+
+def _take_counterpart(books: Books, block: BlockContext, side: TradeRecord, statement: Statement) -> TradeRecord | None:
+    """Take a matching instruction out of the index. After ``MAX_BARRED`` unusable ones, a task continues the search."""
+    for _ in range(MAX_BARRED):
+        found = match_index.take_counterpart(books, block, side.id, statement, prefers_clients=bool(side.row.firms))
+        if found is None:
+            return None
+        other = record_of(books, found, require_instruction(books, found))
+        if not _set_aside_if_barred(books, block, other):
+            return other
+        block.effort.note(SlowPath.COUNTERPART_SKIPPED)
+    match_index.continue_search(books, block, side.id, statement)
+    return None
+
+
+def _set_aside_if_barred(books: Books, block: BlockContext, waiting: TradeRecord) -> bool:
+    """Reject a waiting instruction that can no longer trade, or put it in doubt if a trade now equals it.
+
+    Return whether either applies. If it stayed in the index, it would hide the counterparts after it.
+    """
+    try:
+        require_able_to_trade(books, block, waiting.id, waiting.row)
+    except Refused:
+        reject(books, block, waiting.id, waiting.row, b"")
+        return True
+    if not waiting.row.is_side or not has_listings(books, waiting.row.trade_day):
+        return False
+    key = subject_of(books, waiting.id, waiting.row)
+    if key is None or not (trade := doubted_trade(books, block, waiting, key)):
+        return False
+    _put_in_doubt(books, key, waiting, trade)
+    return True
+
+
+def withdraw(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+    """Take an unmatched instruction out of all indexes and conflicts, to place it again. Return its row, unwritten."""
+    if row.counterparty:
+        stop_waiting(books, identifier, row)
+    unlist(books, identifier, row)
+    take_back_holds(books, block, identifier, row.conflict)
+    return replace(row, conflict=b"", rule="")
+
+
+def offer_trade(books: Books, block: BlockContext, identifier: bytes, trade: bytes) -> None:
+    """Offer a new trade to a waiting, conflicting or rejected side. It stays as it is unless it states that trade."""
+    row = books.row(InstructionRow, identifier)
+    if row is None or not (row.is_unmatched or can_be_resent(books, identifier, row)):
+        return
+    if (key := subject_of(books, identifier, row)) is None:
+        return
+    decision = decide_side(books, block, record_of(books, identifier, row), key, trade)
+    if decision.answer is not Answer.NEW and not decision.is_in_doubt:
+        row = withdraw(books, block, identifier, row if row.is_unmatched else reopen(books, block, identifier, row))
+        _attach_to_trade(books, block, key, record_of(books, identifier, row), decision, is_new=False)
 
 
 def with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
@@ -138,107 +292,3 @@ def retry_later(books: Books, block: BlockContext, record: TradeRecord) -> None:
     last_chances = (each - _RETRY_LEAD_MS for each in (calendar.settlement_ms(day), calendar.cut_off_ms(day)))
     due_ms = min(each for each in ((now_ms // period_ms + 1) * period_ms, *last_chances) if each > now_ms)
     schedule(books, due_ms, DueKind.PLACE_AGAIN, record.id)
-
-
-def _follow_decision(
-    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision, *, is_new: bool
-) -> bool:
-    """Link a side or write it as conflicting. Return False if it is new."""
-    if decision.answer is Answer.NEW:
-        return False
-    if decision.is_in_doubt:
-        _put_in_doubt(books, key, side, decision.trade)
-        return True
-    mark, row = books.savepoint(), side.row
-    try:
-        if decision.answer is Answer.REPEAT:
-            raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
-        if decision.link:
-            link_side(books, block, key, side, decision.trade, decision.link)
-            return True
-        pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
-    except Refused as refusal:
-        if is_new and refusal.reason is not Reason.OVER_LIMIT:
-            raise
-        # If it kept waiting, it could match another side, and settle beside its trade.
-        books.roll_back_to(mark)
-        row = replace(row, rule=LINK_REFUSED)
-        with suppress(Refused):
-            pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
-        if refusal.reason is Reason.OVER_LIMIT:
-            retry_later(books, block, side)
-    put_conflicting(books, key, side.id, row, decision.trade)
-    return True
-
-
-def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: bytes) -> None:
-    put_conflicting(books, key, side.id, replace(side.row, rule=IN_DOUBT), trade)
-    list_side_by_terms(books, key, side.id, side.row)
-
-
-def _match_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: bytes) -> bytes:
-    """Match an instruction and return its counterpart, or let it wait for one."""
-    statement, row = statement_of(books, side.id, side.row, with_accounts=True), side.row
-    if other := _take_counterpart(books, block, side, statement):
-        note_side(books, block, other.row)
-        mark = books.savepoint()
-        try:
-            pair(books, block, side, other, last)
-        except Refused as refusal:
-            if not row.is_side or refusal.reason not in _OBSTACLES:
-                raise
-            books.roll_back_to(mark)
-            block.effort.note(SlowPath.PAIRING_REFUSED)
-            match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
-            row = replace(row, rule=truncate_rule_name(MATCH_REFUSED + refusal.rule))
-            put_instruction(books, other.id, replace(other.row, rule=row.rule))
-            retry_later(books, block, side)
-        else:
-            return other.id
-    match_index.add(books, side.id, statement)
-    wait_for_counterpart(books, block, side.id, row, match_index.nearest(books, statement, ends_at_large=True))
-    return b""
-
-
-def _take_counterpart(books: Books, block: BlockContext, side: TradeRecord, statement: Statement) -> TradeRecord | None:
-    """Take a matching instruction from the index. Those that cannot match are set aside, as they would hide others."""
-    for _ in range(MAX_BARRED):
-        found = match_index.take_counterpart(books, block, side.id, statement, prefers_clients=bool(side.row.firms))
-        if found is None:
-            return None
-        other = record_of(books, found, require_instruction(books, found))
-        try:
-            require_able_to_trade(books, block, other.id, other.row)
-        except Refused:
-            reject(books, block, other.id, other.row, b"")
-        else:
-            may_be_doubted = other.row.is_side and has_listings(books, other.row.trade_day)
-            key = subject_of(books, other.id, other.row) if may_be_doubted else None
-            if key is None or not (trade := doubted_trade(books, block, other, key)):
-                return other
-            _put_in_doubt(books, key, other, trade)
-        block.effort.note(SlowPath.COUNTERPART_SKIPPED)
-    match_index.continue_search(books, block, side.id, statement)
-    return None
-
-
-def withdraw(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    """Take an unmatched instruction out of all indexes and conflicts, to place it again. Return its row, unwritten."""
-    if row.counterparty:
-        stop_waiting(books, identifier, row)
-    unlist(books, identifier, row)
-    take_back_holds(books, block, identifier, row.conflict)
-    return replace(row, conflict=b"", rule="")
-
-
-def offer_trade(books: Books, block: BlockContext, identifier: bytes, trade: bytes) -> None:
-    """Offer a new trade to a waiting, conflicting or rejected side. It stays as it is unless it states that trade."""
-    row = books.row(InstructionRow, identifier)
-    if row is None or not (row.is_unmatched or can_be_resent(books, identifier, row)):
-        return
-    if (key := subject_of(books, identifier, row)) is None:
-        return
-    decision = decide_side(books, block, record_of(books, identifier, row), key, trade)
-    if decision.answer is not Answer.NEW and not decision.is_in_doubt:
-        row = withdraw(books, block, identifier, row if row.is_unmatched else reopen(books, block, identifier, row))
-        _follow_decision(books, block, key, record_of(books, identifier, row), decision, is_new=False)

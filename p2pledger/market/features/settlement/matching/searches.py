@@ -10,7 +10,12 @@ from p2pledger.market.features.settlement.lifecycle.participants import names_de
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.pairing import pair
 from p2pledger.market.features.settlement.matching.placing import is_being_rekeyed
-from p2pledger.market.features.settlement.rows import BEING_REGISTERED, InstructionRow, Matched, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    Matched,
+    Situation,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.match_index import Search
 from p2pledger.market.features.settlement.search.statements import statement_of
@@ -87,5 +92,5 @@ def require_no_doubt(books: Books, block: BlockContext, side: TradeRecord) -> No
         return
     if trade := doubted_trade(books, block, side, key):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it may be trade {trade.hex()[:16]}")
-    if side.row.rule == BEING_REGISTERED or is_being_rekeyed(books, key):
+    if side.row.situation is Situation.BEING_REGISTERED or is_being_rekeyed(books, key):
         raise Refused(Reason.NOT_PERMITTED, "accounts are being registered; send it again")

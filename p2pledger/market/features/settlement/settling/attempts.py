@@ -1,4 +1,19 @@
-"""The automatic attempt to settle a trade."""
+"""The automatic attempt, which each matched trade has as a scheduled task on its settlement date.
+
+    1. try to settle the whole trade
+    2. if that fails and the task has run late, try again as of the time that it has missed
+    3. if a side is short and all sides allow parts, settle the largest part that is covered
+    4. record the rest as failing (``failing.py``)
+
+The cut-off is enforced by block time, so an attempt after it is late. Step 2 keeps the network's own delays from
+making a trade fail. It evaluates an attempt as of its cut-off (``BlockContext.as_of_ms``) in these cases:
+
+- in a market with rules for fails, the attempt has only waited in a backlog, or the last block before the cut-off has
+  scheduled it (``timing/outages.py``);
+- the delay would carry the trade past a reorganisation of its security, or of rights on which it brings a market claim.
+
+``conditions/markets.py`` has the time of the first attempt.
+"""
 
 from __future__ import annotations
 
@@ -46,35 +61,47 @@ def attempt_gross(books: Books, block: BlockContext, identifier: bytes, row: Ins
 def settle_due(
     books: Books, block: BlockContext, reference: bytes, record: RecordFailure, attempt: Attempt = attempt_gross
 ) -> int:
-    """Scheduled task: one settlement attempt. The cost is the number of legs."""
-    row = books.row(InstructionRow, reference)
-    if row is None or not row.is_open or not row.is_principal:
+    """Scheduled task: one settlement attempt. The cost is the number of legs, and as many again for a part."""
+    stored = books.row(InstructionRow, reference)
+    if stored is None or not stored.is_open or not stored.is_principal:
         return 1
-    if is_postponed(books, block, reference, row):
+    if is_postponed(books, block, reference, stored):
         return 1
-    stored, row = row, moved_on(books, with_redemptions(books, block, reference, row))
-    refusal = attempt(books, block, reference, row)
-    if refusal is not None:  # Only then, because the core settles without noting delays.
-        if row is stored and defer_refused(books, block, reference, row, refusal.reason, unfunded_leg_of(refusal)):
-            return 1
-        note_delay(books, block, row.calendar, row.due_ms)
-        block = block if row.is_locked else as_of_cut_off(books, block, row.calendar, row.due_ms)
-        later = extended(books, row)
-        if row.due_ms <= later.expires_ms < block.as_of_ms and not row.is_locked and backlog_of(books) is not None:
-            later = with_another_day(require_calendar(books, row.calendar), block, later)  # It had no chance.
-        if block.cut_off_ms or row.expires_ms < block.time_ms <= later.expires_ms:
-            row, refusal = later, attempt(books, block, reference, later)
-    if refusal is None:
+    row = moved_on(books, with_redemptions(books, block, reference, stored))
+    if (refusal := attempt(books, block, reference, row)) is None:
         return row.leg_count
-    cost, unscheduled = row.leg_count, replace(row, due_kind=0, due_ms=0)
+    if row is stored and defer_refused(books, block, reference, row, refusal.reason, unfunded_leg_of(refusal)):
+        return 1  # It gives way in a flood of fails, and is tried again soon.
+
+    # Delays are noted only after a failure, because the core settles without noting them.
+    note_delay(books, block, row.calendar, row.due_ms)
+    if not row.is_locked:
+        block = as_of_cut_off(books, block, row.calendar, row.due_ms)
+    later = _with_lost_time(books, block, row)
+    has_more_time = row.expires_ms < block.time_ms <= later.expires_ms
+    if block.cut_off_ms or has_more_time:
+        row = later
+        if (refusal := attempt(books, block, reference, row)) is None:
+            return row.leg_count
+
+    cost, rest = row.leg_count, replace(row, due_kind=0, due_ms=0)  # This task has left the queue.
     if (earlier := _as_of_day_before_closure(books, block, reference, row)) is not None:
-        if (short := attempt(books, earlier, reference, row)) is None:
+        if (earlier_refusal := attempt(books, earlier, reference, row)) is None:
             return cost
-        hides_shortfall = short_leg_of(refusal) is None and short_leg_of(short) is not None and not row.is_locked
-        may_settle_part = hides_shortfall and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
-        if may_settle_part and _settle_greatest_part(books, earlier, reference, unscheduled):
-            cost, unscheduled = 2 * cost, require_instruction(books, reference)
-    return cost + fail_after_part(books, block, reference, unscheduled, refusal, record, attempt)
+        was_only_short = short_leg_of(refusal) is None and short_leg_of(earlier_refusal) is not None
+        may_settle_part = was_only_short and not row.is_locked and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
+        if may_settle_part and _settle_greatest_part(books, earlier, reference, rest):
+            cost, rest = 2 * cost, require_instruction(books, reference)
+    return cost + fail_after_part(books, block, reference, rest, refusal, record, attempt)
+
+
+def _with_lost_time(books: Books, block: BlockContext, row: InstructionRow) -> InstructionRow:
+    """Return a trade's row with its expiry put off for outages, and by a day if a backlog has cost its last attempt."""
+    later = extended(books, row)
+    has_expired_in_wait = row.due_ms <= later.expires_ms < block.as_of_ms
+    if has_expired_in_wait and not row.is_locked and backlog_of(books) is not None:
+        return with_another_day(require_calendar(books, row.calendar), block, later)
+    return later
 
 
 def _as_of_day_before_closure(
@@ -85,7 +112,8 @@ def _as_of_day_before_closure(
     By the next business day, traded rights would have lapsed, and the buyer would have missed the deadline for
     elections. Rights that the seller must pass on would have lapsed too, and the seller would owe their value.
     """
-    cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
+    calendar = require_calendar(books, row.calendar)
+    cut_off_ms = calendar.cut_off_ms(calendar.day_of(row.due_ms))
     if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < block.as_of_ms:
         return None
     legs, next_ms = legs_of(books, identifier), calendar.next_settlement_ms(0, block.time_ms)
@@ -98,9 +126,7 @@ def _as_of_day_before_closure(
 
 
 def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
-    """Yield the time at which an asset's register closed, if it is closed, and the record times of its announced
-    reorganisations.
-    """
+    """Yield the times at which an asset's register has closed, or will close, for a reorganisation."""
     if (closure := books.row(Closure, Closure.key(asset))) is not None:
         yield closure.record_ms
     actions = (require_action(books, key[17:49]) for key, _ in books.rows(Involved, Involved.prefix(asset)))

@@ -1,4 +1,11 @@
-"""Turns the refusal of an attempt into the trade's obstacle, its place in the queue and its pending penalty."""
+"""Turns the refusal of an attempt into the trade's status, its obstacle, its place in the queue and its penalty.
+
+the trade                                  becomes
+is not locked                              failing; it is tried again when its obstacle goes
+is not locked, and has expired             cancelled; it expires 20 business days after its settlement date
+is locked, and held by an order            pending; it is tried again until it settles, as under a quarantine
+is locked, and an order has seized units   cancelled; the other reserved units are returned
+"""
 
 from __future__ import annotations
 
@@ -51,35 +58,36 @@ def mark_failing(
     record: RecordFailure,
     removal: Obstacle | None = None,
 ) -> None:
-    """Record why an instruction could not settle, and schedule its retry; or cancel it if it has expired.
+    """Record why a trade could not settle and schedule its retry, or cancel it. Write its row.
 
-    Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
-    refuses. ``record_failure`` explains ``removal``.
+    Every failed automatic attempt ends here. It never refuses. ``record_failure`` explains ``removal``.
     """
     row, calendar = extended(books, row), require_calendar(books, row.calendar)
     if block.cut_off_ms:
         block = replace(block, time_ms=block.cut_off_ms)  # No units move from here on.
-    if row.is_locked:
-        if not is_fully_reserved(books, identifier):
-            return_reserved(books, block, identifier)
-            terminate(
-                books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "an order took what was reserved"
-            )
-            return
-        row = replace(row, settlement=Settlement.PENDING)
-    elif block.time_ms > row.expires_ms:
-        terminate(
-            books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"not settled in time: {row.reason}"
-        )
+    if row.is_locked and not is_fully_reserved(books, identifier):
+        return_reserved(books, block, identifier)
+        _cancel(books, block, identifier, row, "an order took what was reserved")
         return
-    elif refusal.reason is not Reason.TOO_EARLY:
+    if not row.is_locked and block.time_ms > row.expires_ms:
+        _cancel(books, block, identifier, row, f"not settled in time: {row.reason}")
+        return
+
+    is_fail = not row.is_locked and refusal.reason is not Reason.TOO_EARLY
+    if is_fail:
         row = replace(row, settlement=Settlement.FAILING)
+    elif row.is_locked:
+        row = replace(row, settlement=Settlement.PENDING)
     row = record(books, block, identifier, row, refusal, removal)
-    if not row.is_locked and refusal.reason is not Reason.TOO_EARLY:
+    if is_fail and block.has(Gate.NO_FAULT_NO_PENALTY):
         day = open_day(calendar, block.time_ms)
-        if block.has(Gate.NO_FAULT_NO_PENALTY) and day is not None and row.expires_ms <= calendar.cut_off_ms(day):
-            start_watch(books, block, calendar, day)
+        if day is not None and row.expires_ms <= calendar.cut_off_ms(day):
+            start_watch(books, block, calendar, day)  # It is the last day, so an outage before the cut-off must count.
     put_instruction(books, identifier, row)
+
+
+def _cancel(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, why: str) -> None:
+    terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, why)
 
 
 def record_failure(

@@ -1,4 +1,4 @@
-"""Settles a trade, or a part of it."""
+"""Final settlement of a trade, or of a part of it. It moves only reserved units, and all legs or none."""
 
 from __future__ import annotations
 
@@ -49,7 +49,8 @@ def settle_instruction(
 ) -> None:
     """Settle an instruction and write its row, locking it first if necessary.
 
-    A refusal may leave it half done, so the caller must discard the books.
+    A refusal may leave it half done, so the caller must discard the writes. Without ``pays_added_charges``, the caller
+    has to pay those.
     """
     require_open(row)
     row = moved_on(books, row)
@@ -103,6 +104,7 @@ def settle_part(
     operation: int,
 ) -> None:
     """Settle ``quantity`` units of an unlocked trade, and write the remainder. It refuses as ``settle_instruction``."""
+    assert not row.is_locked, "a locked trade settles as a whole"
     require_ready(block, row)
     # A limit on the size of a trade applies to the whole trade, not to the part.
     validate_senders(books, block, identifier, row, trade.legs)

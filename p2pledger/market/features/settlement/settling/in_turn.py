@@ -1,4 +1,7 @@
-"""Scheduled settlement attempts under the queue. ``settle`` is the handler that settles or nets a due instruction.
+"""Keeps the attempts in the queue's order, so that a trade cannot take units for which an older one waits.
+
+``settle_in_turn`` is a trade's own task, and ``retry_queued`` the retry when its turn has come. The feature ``netting``
+declares both. It passes them ``settle``, which nets the trade if its market does, and otherwise calls ``settle_due``.
 
 The core settles a due trade only if ``settle_in_turn`` would add nothing to that (``native/market/queue.c``).
 """

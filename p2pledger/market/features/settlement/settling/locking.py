@@ -1,41 +1,20 @@
-"""Settlement: an instruction becomes irrevocable, then final.
+"""The lock, which makes a trade irrevocable.
 
-**Lock** performs all validation: the instruction is matched, affirmed and not on hold; the calendar; the permissions of
-its makers and deliverers; the venue; each asset's holder conditions. If all pass, every leg is reserved gross (delivery
-versus payment, model 1): the units move from the deliverer's free units to the bucket SETTLING, under the instruction's
-identifier, and count toward the receiver's holder limits from then on. The calendar's times and the rules version are
-stored in the instruction. Of a charge, only the part that the payer's proceeds do not cover is reserved
-(``charges.py``).
+A lock performs all validation, and then reserves every leg. The units move from the deliverer's free units to the
+bucket SETTLING, under the trade's identifier, and count toward the receiver's holder limits from then on. Of a charge,
+only the part that the payer's proceeds do not cover is reserved (``legs/charges.py``).
 
-**Settle** moves only reserved units, all legs or none, subject only to regulatory orders. Anything that expires, is
-disabled or changes between lock and settlement affects new instructions only. Hence *simulate equals execute*: an
-unlocked instruction gets the receipt of the block in which it executes, and a locked one has only one possible receipt.
-
-Settling an unlocked instruction does both in one step, and writes nothing if either fails.
-
-**Settlement is automatic**: each matched instruction has a scheduled task (``holdings/due.py``) at the settlement time
-of its settlement date. If it cannot settle, it is *failing*, with a reason. It is retried when its obstacle goes
-(``obstacles.py``), and cancelled after 20 business days. A locked instruction that an order stops stays *pending* and
-is retried every business day until it settles; if an order seized its reserved units, the rest is returned. A
-quarantine may hold it likewise. If a side is short and all consent, the ledger settles the largest possible part. See
-``fails/`` for parts, penalties and outages, ``queue/`` for retries, and ``conditions/markets.py`` for the first attempt
-of a trade that matches late or in a real-time market.
-
-The core settles unlocked instructions that pass validation, on the same rows (``native/market/settlement.c``): keep
-both in sync.
-
-The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
-version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
-(``BlockContext.as_of_ms``). From version 6 on, so is one that any delay would carry past a reorganisation, and from
-version 8 on, one that the last block before the cut-off has scheduled. From version 9 on, the reorganisation may also
-be that of rights on which the trade brings a market claim.
+Afterwards only a regulatory order or a quarantine can stop the trade. Anything else that expires, is disabled or
+changes affects new instructions only. So a locked trade has only one possible receipt, and its forecast is certain.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import holders
-from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.markets import gross_attempt_ms, last_attempt_ms
 from p2pledger.market.features.settlement.actions.transformation import with_redemptions
 from p2pledger.market.features.settlement.credit.usage import draw_commitments
@@ -64,40 +43,59 @@ from p2pledger.primitives.frozen_records import replace
 def lock_instruction(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, operation: int
 ) -> tuple[InstructionRow, list[LegRow]]:
-    """Validate and reserve, or raise Refused. Return the new row, for the caller to write, and its legs."""
+    """Validate a trade and reserve its units. Return its row, unwritten, and its legs.
+
+    ``operation`` is the code that the movements name; 0 for a scheduled task. After a refusal, discard the writes.
+    """
     row = moved_on(books, row)
     calendar, day = require_lockable(books, block, row)
-    row = with_redemptions(books, block, identifier, row)
+    assert not row.is_locked, "its units would be reserved twice"
+    row = with_redemptions(books, block, identifier, row)  # A bond that has matured is delivered as its money.
     legs = legs_of(books, identifier)
-    guarded = validate_senders(books, block, identifier, row, legs)
+    is_guarded = validate_senders(books, block, identifier, row, legs)
+
     draw_commitments(books, block, identifier, row, operation)
     reserve_legs(books, block, identifier, legs, operation)
-    if guarded:
-        # The guards check each leg after the earlier legs have moved, as in settlement; then all is undone.
-        mark = books.savepoint()
-        move_legs(books, block, identifier, legs, Cause.OWNER, operation, outturn_assets(books, identifier, row, legs))
-        books.roll_back_to(mark)
-        for leg in legs:
-            holders.promise(books, leg.asset, leg.taker, leg.amount)
+    if is_guarded:
+        _rehearse_delivery(books, block, identifier, row, legs, operation)
     leave_queue(books, block, identifier)
-    settle_from_ms = calendar.opening_ms(day)
-    if (due_ms := gross_attempt_ms(books, calendar, day, block.time_ms, block.rules_version)) is None:
-        due_ms = calendar.next_settlement_ms(day, max(block.time_ms, settle_from_ms))
-        if block.has(Gate.RECORDED_OBSTACLES) and due_ms > calendar.cut_off_ms(day):
-            due_ms = last_attempt_ms(calendar, day, block.time_ms)
-    row = with_due(books, identifier, row, DueKind.SETTLE, due_ms)
+    row = with_due(books, identifier, row, DueKind.SETTLE, _settlement_ms(books, block, calendar, day))
     locked = replace(
         row,
         settlement=Settlement.PENDING,
         reason=waiting_reason(calendar, replace(row, effective_day=day), block.time_ms),
         rule="",
         effective_day=day,
-        settle_from_ms=settle_from_ms,
+        settle_from_ms=calendar.opening_ms(day),
         irrevocable=Moment(block.height, block.time_ms),
         rules_version=RULES_VERSION,
         calendar_version=calendar.version,
     )
     return locked, legs
+
+
+def _rehearse_delivery(
+    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], operation: int
+) -> None:
+    """Let the guards check each leg now, and promise the units to their receivers.
+
+    The legs really move, so that each is checked after the earlier ones, as in settlement. That is then undone.
+    """
+    mark = books.savepoint()
+    move_legs(books, block, identifier, legs, Cause.OWNER, operation, outturn_assets(books, identifier, row, legs))
+    books.roll_back_to(mark)
+    for leg in legs:
+        holders.promise(books, leg.asset, leg.taker, leg.amount)
+
+
+def _settlement_ms(books: Books, block: BlockContext, calendar: CalendarRow, day: int) -> int:
+    """Return the time at which the ledger settles a trade that is locked now for this day."""
+    if (due_ms := gross_attempt_ms(books, calendar, day, block.time_ms, block.rules_version)) is not None:
+        return due_ms
+    due_ms = calendar.next_settlement_ms(day, max(block.time_ms, calendar.opening_ms(day)))
+    if block.has(Gate.RECORDED_OBSTACLES) and due_ms > calendar.cut_off_ms(day):
+        return last_attempt_ms(calendar, day, block.time_ms)
+    return due_ms
 
 
 def as_locked(books: Books, row: InstructionRow, locked_ms: int, irrevocable: Moment) -> InstructionRow:

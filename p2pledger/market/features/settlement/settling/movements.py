@@ -1,4 +1,7 @@
-"""Reserves a trade's units, and delivers or returns them."""
+"""Moves a trade's units: from the deliverers' free units into the bucket SETTLING, and from there to the receivers.
+
+A refusal is a ``LegRefused``, which names the leg, and so the side that answers for the fail.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,8 @@ def move_legs(
 ) -> None:
     """Move the reserved units to the receivers' free units, and pay the charges.
 
-    ``cause`` is OWNER for the trial of a lock. If an order reaches the proceeds only after that, the charge is owed.
+    ``cause`` is SETTLEMENT, or OWNER for a lock's rehearsal. The rehearsal refuses a charge if a regulatory order holds
+    the proceeds that would pay it. If such an order comes after the lock, the trade settles, and the charge is owed.
     """
     spot = Spot(Bucket.SETTLING, identifier)
     for index, leg in in_settlement_order(legs):
@@ -84,11 +88,8 @@ def move_legs(
             if unpaid and cause is Cause.OWNER:
                 raise Refused(Reason.ORDER_STOPS, "an order holds the proceeds")
             if amount := leg.amount - unpaid:
-                move(
-                    books,
-                    block,
-                    Movement(leg.asset, *route, amount, cause, operation, is_outturn=leg.asset in outturns),
-                )
+                movement = Movement(leg.asset, *route, amount, cause, operation, is_outturn=leg.asset in outturns)
+                move(books, block, movement)
         except Refused as refusal:
             raise LegRefused(refusal, index, require_asset(books, leg.asset).kind) from None
         if unpaid:
@@ -103,12 +104,15 @@ def _reserve_proceeds(books: Books, block: BlockContext, spot: Spot, charge: Leg
     """
     payer, money = charge.giver, charge.asset
     missing = max(0, charge.amount - amount_in(books, money, payer, spot))
-    if amount := missing and min(missing, disposable(books, block, money, payer)):
+    if not missing:
+        return 0
+    if amount := min(missing, disposable(books, block, money, payer)):
         force(books, block, Movement(money, payer, FREE_SPOT, payer, spot, amount, Cause.OWNER, operation))
     return missing - amount
 
 
 def is_fully_reserved(books: Books, identifier: bytes) -> bool:
+    """Return whether a locked trade still has its units. Only a regulatory order can take them."""
     return all(amount <= there for amount, there in _reserved(books, identifier).values())
 
 

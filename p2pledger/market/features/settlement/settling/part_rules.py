@@ -9,11 +9,12 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.matching.linking import require_no_conflict
 from p2pledger.market.features.settlement.queue.listing import requeue, requeue_rest
-from p2pledger.market.features.settlement.rows import principal_of, require_participant, require_revocable
+from p2pledger.market.features.settlement.rows import principal_of, require_revocable
 from p2pledger.market.features.settlement.settling.finality import settle_part
 from p2pledger.market.features.settlement.settling.waking import requeue_all
 from p2pledger.market.features.settlement.timing.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.trade.parts import PartialConsent, trade_of
+from p2pledger.market.features.settlement.trade.record import load_participation
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -75,9 +76,8 @@ class SettlePartRule:
 
     def execute(self, books: Books, operation: SettlePart, block: BlockContext) -> None:
         permissions.require(books, block, operation.by, operation.code)
-        identifier, row = principal_of(books, operation.instruction)
-        require_participant(books, identifier, operation.by)
-        require_revocable(row)
-        trade = trade_of(books, identifier, row, operation.asset)
-        settle_part(books, block, identifier, row, trade, operation.quantity, operation.code)
-        requeue_rest(books, block, identifier, trade.delivery)
+        part = load_participation(books, operation.instruction, operation.by)
+        require_revocable(part.row)
+        whole = trade_of(books, part.trade, part.row, operation.asset)
+        settle_part(books, block, part.trade, part.row, whole, operation.quantity, operation.code)
+        requeue_rest(books, block, part.trade, whole.delivery)

@@ -8,11 +8,12 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import has_role
 from p2pledger.market.features.settlement.queue.listing import free_units_needed
-from p2pledger.market.features.settlement.rows import principal_of, put_instruction, require_participant
+from p2pledger.market.features.settlement.rows import put_instruction
 from p2pledger.market.features.settlement.settling.early_locks import require_earlier_trades_covered
 from p2pledger.market.features.settlement.settling.finality import settle_instruction
 from p2pledger.market.features.settlement.settling.locking import lock_instruction
 from p2pledger.market.features.settlement.timing.real_time import has_settled_early
+from p2pledger.market.features.settlement.trade.record import Participation, load_participation
 from p2pledger.market.features.settlement.unusual import charge_legs, note_settlement
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
@@ -42,16 +43,16 @@ class LockInstructionRule:
 
     def execute(self, books: Books, operation: LockInstruction, block: BlockContext) -> None:
         permissions.require(books, block, operation.by, operation.code)
-        identifier, row = principal_of(books, operation.instruction)
-        _require_part(books, identifier, operation.by)
-        if has_settled_early(books, block, row):
+        part = _load_participation(books, operation.instruction, operation.by)
+        if has_settled_early(books, block, part.row):
             return
-        if row.is_open and row.is_locked:
+        if part.row.is_open and part.row.is_locked:
             raise Refused(Reason.IRREVOCABLE)
-        taken = free_units_needed(books, identifier, row) if block.has(Gate.LOCKS_RESPECT_DATES) else {}
-        locked, _ = lock_instruction(books, block, identifier, row, operation.code)
-        put_instruction(books, identifier, locked)
-        require_earlier_trades_covered(books, block, operation, locked, taken)
+
+        taken = free_units_needed(books, part.trade, part.row) if block.has(Gate.LOCKS_RESPECT_DATES) else {}
+        locked, _ = lock_instruction(books, block, part.trade, part.row, operation.code)
+        put_instruction(books, part.trade, locked)
+        require_earlier_trades_covered(books, block, operation, locked, taken)  # It checks the units that are left.
 
 
 class SettleRule:
@@ -72,20 +73,19 @@ class SettleRule:
 
     def execute(self, books: Books, operation: Settle, block: BlockContext) -> None:
         permissions.require(books, block, operation.by, operation.code)
-        identifier, row = principal_of(books, operation.instruction)
-        _require_part(books, identifier, operation.by)
-        note_settlement(books, block, identifier, row)
-        if has_settled_early(books, block, row):
+        part = _load_participation(books, operation.instruction, operation.by)
+        note_settlement(books, block, part.trade, part.row)
+        if has_settled_early(books, block, part.row):
             return
-        charge_legs(block.effort, row)
-        settle_instruction(books, block, identifier, row, operation.code)
+        charge_legs(block.effort, part.row)
+        settle_instruction(books, block, part.trade, part.row, operation.code)
 
 
-def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
-    """Refuse unless the account is a participant. A venue is one only in the instructions that it has sent."""
+def _load_participation(books: Books, instruction: bytes, account: bytes) -> Participation:
+    """Load an account's part in a trade. A venue is told why it has none in the trades of others."""
     try:
-        require_participant(books, identifier, account)
+        return load_participation(books, instruction, account)
     except Refused as refusal:
-        if has_role(books, account, Role.VENUE):
+        if refusal.reason is Reason.NOT_A_PARTICIPANT and has_role(books, account, Role.VENUE):
             raise Refused(refusal.reason, "venues settle trades of their own only") from None
         raise

@@ -1,4 +1,12 @@
-"""The checks that a trade must pass before its units are reserved."""
+"""The checks that a trade must pass before its units are reserved. They write nothing.
+
+    require_ready      it is complete, matched, affirmed, not on hold and not expired
+    require_lockable   that, and its market's cut-off has not passed
+    require_opened     its market has opened on its settlement date; a lock does not need this
+    validate_senders   its venue, senders and deliverers still have their permissions
+
+The balances and the assets' holder rules are checked when the units move (``market/move.py``).
+"""
 
 from __future__ import annotations
 
@@ -18,6 +26,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    accounts_in,
     require_instruction,
     require_open,
     settlement_day,
@@ -77,39 +86,41 @@ def require_opened(block: BlockContext, calendar: str, settle_from_ms: int) -> N
 def validate_senders(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> bool:
-    """Check the venue and the permissions of senders and deliverers. Return whether any guard applies.
+    """Check the venue, and the permissions of senders and deliverers. Return whether a guard must see the legs move.
 
     Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
     part. A transformed trade is checked as it was agreed, because its sides have not chosen the outturns.
     """
     present = {leg.asset for leg in legs}
     agreed = (block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and agreed_legs(books, identifier, row)) or legs
-    given: dict[tuple[bytes, bytes], int] = {}
+    deliveries: dict[tuple[bytes, bytes], int] = {}
     totals: dict[bytes, int] = {}
     for leg in agreed:
-        if leg.asset not in present:
+        if leg.asset not in present:  # A reorganisation has replaced it, so no guard will see this leg.
             holders.require_entitled(books, block, leg.asset, leg.giver, leg.taker)
-        given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
+        deliveries[leg.giver, leg.asset] = deliveries.get((leg.giver, leg.asset), 0) + leg.amount
         totals[leg.asset] = totals.get(leg.asset, 0) + leg.amount
-    makers = (row.by, require_instruction(books, row.pair).by) if row.pair else (row.by,)
+    senders = (row.by, require_instruction(books, row.pair).by) if row.pair else (row.by,)
     if row.origin is Origin.VENUE and not has_role(books, row.by, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
-    flags = 0
-    for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker)):
+
+    flags = 0  # Each guard marks the accounts and assets that it watches with a flag.
+    for account in dict.fromkeys(accounts_in(legs)):
         flags |= require_account(books, account).flags
-    for asset in sorted(present - totals.keys()):
-        flags |= require_asset(books, asset).flags
+    for outturn in sorted(present - totals.keys()):
+        flags |= require_asset(books, outturn).flags
     for asset, amount in totals.items():
         entry = require_asset(books, asset)
         flags |= entry.flags
         if row.origin is Origin.VENUE and entry.kind is AssetKind.SECURITY and asset in present:
             require_on(books, asset, holder_of(books, row.by))
-        for maker in makers:
-            permissions.require(books, block, maker, Instruct.code, asset=asset, amount=amount)
-    for (deliverer, asset), amount in given.items():
-        if deliverer not in makers:
+        for sender in senders:
+            permissions.require(books, block, sender, Instruct.code, asset=asset, amount=amount)
+    for (deliverer, asset), amount in deliveries.items():
+        if deliverer not in senders:
             permissions.require(books, block, deliverer, Affirm.code, asset=asset, amount=amount)
     check_trade(books, block, describe_instruction(row, agreed))
+
     if block.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
         flags &= ~AssetFlag.CLAIMS.value
     return flags != 0

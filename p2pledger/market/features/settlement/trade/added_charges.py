@@ -25,7 +25,6 @@ from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route
 from p2pledger.market.features.settlement.rows import (
-    REPLACED,
     InstructionRow,
     LegRow,
     Settlement,
@@ -102,7 +101,7 @@ def _collect(books: Books, block: BlockContext, identifier: bytes, charges: Sequ
 
 def _have_fallen_due(books: Books, identifier: bytes) -> bool:
     row, pieces = require_instruction(books, identifier), _pieces_of(books, identifier)
-    return not row.is_open and (row.settlement is Settlement.SETTLED or row.rule in REPLACED or pieces.parts > 0)
+    return not row.is_open and (row.settlement is Settlement.SETTLED or row.is_replaced or pieces.parts > 0)
 
 
 def _share_out(books: Books, block: BlockContext, block_trade: bytes) -> None:

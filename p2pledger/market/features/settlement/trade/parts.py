@@ -23,7 +23,6 @@ from p2pledger.market.features.settlement.credit.usage import committed_to, pass
 from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.rows import (
-    REPLACED,
     AffirmationRow,
     InstructionRow,
     LegRow,
@@ -296,4 +295,4 @@ def is_live(books: Books, identifier: bytes, trade: InstructionRow) -> bool:
     if trade.matched is Matched.UNMATCHED:
         return False
     has_pieces = books.row(Pieces, Pieces.key(identifier)) is not None
-    return trade.processing is Processing.ACCEPTED or trade.rule in REPLACED or has_pieces
+    return trade.processing is Processing.ACCEPTED or trade.is_replaced or has_pieces

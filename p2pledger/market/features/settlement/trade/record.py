@@ -1,6 +1,11 @@
-"""A trade as one object, which a rule loads once (docs/reference/protocol/trade-record.md).
+"""The objects that a rule loads once, at its start (docs/reference/protocol/trade-record.md).
 
-An instruction that has not matched is a record with one side. ``rows.py`` has the rows that a record consists of.
+    TradeRecord     a trade with its legs and its other instructions, for rules that compare trades
+    Participation   a trade's row and one participant's, for rules that change a status
+
+A ``Participation`` has no legs, because a trade may have thousands, and a hold must not cost more for that.
+
+Both are snapshots, so a later write does not show in them. ``rows.py`` has the rows that they consist of.
 """
 
 from __future__ import annotations
@@ -10,7 +15,16 @@ from typing import NewType
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, principal_of, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    LegRow,
+    affirmation_key,
+    legs_of,
+    principal_of,
+    require_instruction,
+    require_participant,
+)
 from p2pledger.primitives.deferred import dataclass
 
 AccountId = NewType("AccountId", bytes)
@@ -23,7 +37,10 @@ TradeId = NewType("TradeId", bytes)
 
 @dataclass(frozen=True, slots=True)
 class TradeRecord:
-    """A trade's terms, status and legs, and the instructions that follow its principal."""
+    """A trade's terms, status and legs, and the instructions that follow its principal.
+
+    An instruction that has not matched is a record without followers.
+    """
 
     id: TradeId
     row: InstructionRow
@@ -64,3 +81,25 @@ def load_trade(books: Books, instruction: bytes) -> TradeRecord | None:
     if books.row(InstructionRow, instruction) is None:
         return None
     return record_of(books, *principal_of(books, instruction))
+
+
+@dataclass(frozen=True, slots=True)
+class Participation:
+    """One account's part in a trade: the row of the principal, and what the account has said about it."""
+
+    trade: TradeId
+    row: InstructionRow
+    account: AccountId
+    affirmation: AffirmationRow
+
+    def put_affirmation(self, books: Books, affirmation: AffirmationRow) -> None:
+        books.put(AffirmationRow, affirmation_key(self.trade, self.account), affirmation)
+
+
+def load_participation(books: Books, instruction: bytes, account: bytes) -> Participation:
+    """Return an account's part in the trade to which an instruction belongs.
+
+    Refuse with ``unknown_instruction``, ``retired`` or ``not_a_participant``.
+    """
+    trade, row = principal_of(books, instruction)
+    return Participation(TradeId(trade), row, AccountId(account), require_participant(books, trade, account))

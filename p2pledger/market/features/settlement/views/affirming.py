@@ -16,7 +16,7 @@ from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.matching.comparing import is_between_firms
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Situation, legs_of
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
     TradeKey,
@@ -49,7 +49,7 @@ from p2pledger.primitives.market.instructions import (
     corrected_terms,
 )
 from p2pledger.primitives.market.sides import build_side
-from p2pledger.primitives.responses.matching import IN_DOUBT, Affirmation
+from p2pledger.primitives.responses.matching import Affirmation
 from p2pledger.primitives.schema.amendments import with_guard
 
 
@@ -85,7 +85,12 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         terms = _terms_of_trade(read, target, own, account, with_fees=not chosen)
     else:
         terms = _terms_of_side(read, target, own, account, side)
-    is_unsure = side is not None and is_link and (side.row.rule == IN_DOUBT or side.row.venue) and not side.row.pair
+    is_unsure = (
+        side is not None
+        and is_link
+        and (side.row.situation is Situation.IN_DOUBT or side.row.venue)
+        and not side.row.pair
+    )
     given = terms.common_reference, stated_reference, side.row.reference if side and not is_unsure else ""
     references = list(dict.fromkeys(filter(None, given)))
     # Without own references, or under version 7, the common reference can be the subject of a break.

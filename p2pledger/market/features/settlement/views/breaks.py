@@ -15,11 +15,11 @@ from p2pledger.market.features.settlement.matching.comparing import is_between_f
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
 from p2pledger.market.features.settlement.rows import (
-    LINK_REFUSED,
     InstructionRow,
     LegRow,
     Matched,
     Processing,
+    Situation,
     legs_of,
     require_instruction,
 )
@@ -43,7 +43,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.matching import (
-    IN_DOUBT,
     DefaultCalendar,
     Difference,
     InstructionTerms,
@@ -107,7 +106,12 @@ class Breaks:
         read, books = self._read, self._read.books
         other, key = conflicting_trade(books, identifier, row), key_of(books, identifier, row)
         trade = books.row(InstructionRow, other) if other else None
-        if key is None or trade is None or row.rule in (LINK_REFUSED, IN_DOUBT) or not concerns(read, other, trade):
+        if (
+            key is None
+            or trade is None
+            or row.situation in (Situation.LINK_REFUSED, Situation.IN_DOUBT)
+            or not concerns(read, other, trade)
+        ):
             return None
         listing = find_listing(books, key, other)
         agreed = (listing and listing[1].legs) or legs_of(books, other)

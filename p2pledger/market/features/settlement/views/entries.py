@@ -9,14 +9,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.repeats import repeated_ids
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
-from p2pledger.market.features.settlement.rows import InstructionRow, principal_of
+from p2pledger.market.features.settlement.rows import InstructionRow, Situation, principal_of
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repeats import MAX_ENTRIES, entry_salt, is_named_by_terms
-from p2pledger.primitives.responses.matching import SUCCEEDED, InstructionEntries, InstructionEntry
+from p2pledger.primitives.responses.matching import InstructionEntries, InstructionEntry
 
 _MAX_COMPARED: Final = 256
 """The limit on the instructions with one reference that are searched for a repeat under another salt."""
@@ -67,6 +67,6 @@ def _find_under_other_salt(read: Reading, instruction: Instruct) -> bytes:
 def _has_ended_without_effect(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether an instruction was cancelled or rejected, and neither a part nor a successor of it settles."""
     principal, trade = principal_of(books, identifier)
-    if trade.is_open or row.rule in SUCCEEDED:
+    if trade.is_open or row.is_replaced or row.situation in (Situation.SUPERSEDED, Situation.BOOKED_BY_FIRMS):
         return False
     return not is_live(books, principal, trade)

@@ -6,7 +6,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, principal_of, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    Matched,
+    Situation,
+    principal_of,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
@@ -16,7 +22,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.responses.matching import IN_DOUBT, PlaceOfTrade, VenueName, VenueNames
+from p2pledger.primitives.responses.matching import PlaceOfTrade, VenueName, VenueNames
 
 
 def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:
@@ -36,7 +42,7 @@ def place_of_trade(read: Reading, fields: Fields) -> PlaceOfTrade:
 def place_status(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> tuple[str, bytes]:
     """Return ``PlaceOfTrade.status`` and ``PlaceOfTrade.trade``."""
     state, trade = state_of(books, identifier, row)
-    if state == "conflicting" and row.rule == IN_DOUBT:
+    if state == "conflicting" and row.situation is Situation.IN_DOUBT:
         return "in_doubt", trade
     if state == "linked" and row.origin is Origin.VENUE:
         return "linked_to_pair", trade

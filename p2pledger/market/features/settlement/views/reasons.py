@@ -29,12 +29,12 @@ from p2pledger.market.features.settlement.matching.linking import conflicting_tr
 from p2pledger.market.features.settlement.queue.views import priority_text
 from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
-    REJECTED_BY_PARTICIPANT,
     InstructionRow,
     IsoReason,
     LegRow,
     Matched,
     Processing,
+    Situation,
     legs_of,
     participants_of,
     require_instruction,
@@ -54,7 +54,6 @@ from p2pledger.market.reading.shortfalls import lacks_text
 from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.responses.matching import BOOKED_BY_FIRMS, SUPERSEDED
 from p2pledger.primitives.responses.views import ShortLine, SideLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
@@ -230,9 +229,9 @@ class Standing:
                 return _Reason("OTHR", f"a rule refuses it{whose}{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
-            case IsoReason.CANI if row.rule in (SUPERSEDED, BOOKED_BY_FIRMS):
+            case IsoReason.CANI if row.situation in (Situation.SUPERSEDED, Situation.BOOKED_BY_FIRMS):
                 return _Reason("CANI", row.rule)
-            case IsoReason.CANI if row.rule == REJECTED_BY_PARTICIPANT:
+            case IsoReason.CANI if row.situation is Situation.REJECTED_BY_PARTICIPANT:
                 return _Reason("CANI", "a participant that had not agreed to it rejected it")
             case IsoReason.CANI if count := self._pieces.allocations:
                 return _Reason("CANI", f"replaced by {count} allocation{'s' * (count > 1)}")
@@ -287,7 +286,7 @@ class Standing:
         if not row.counterparty:
             return _Reason("OTHR", self._unaffirmed())
         if trade := conflicting_trade(books, self._identifier, row):
-            if row.rule == LINK_REFUSED:
+            if row.situation is Situation.LINK_REFUSED:
                 return _Reason("OTHR", f"{LINK_REFUSED} {trade.hex()[:16]}; a correction links it or shows the reason")
             return _Reason("OTHR", f"its terms differ from trade {trade.hex()[:16]}, which its common reference names")
         if row.conflict:

@@ -15,6 +15,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
     Processing,
+    Situation,
     legs_of,
     participants_of,
     principal_of,
@@ -93,7 +94,13 @@ def rejection_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
         names = [
             read.called(account) for account, affirmation in participants if affirmation.cancels and account != row.by
         ]
-        why = f" by {names[0]}" if names else f": {CANNOT_TRADE}" if row.rule == CANNOT_TRADE else " with its trade"
+        why = (
+            f" by {names[0]}"
+            if names
+            else f": {CANNOT_TRADE}"
+            if row.situation is Situation.CANNOT_TRADE
+            else " with its trade"
+        )
         what = f"instruction {row.own_reference} was rejected{why}"
         if row.matched is Matched.MATCHED:
             what += " after it matched; cancel it, and give the trade a new reference if it stands"

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.rows import BEING_REGISTERED, MATCH_REFUSED, InstructionRow
+from p2pledger.market.features.settlement.rows import BEING_REGISTERED, MATCH_REFUSED, InstructionRow, Situation
 from p2pledger.market.features.settlement.search.match_index import find_counterpart
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.trade.record import record_of
@@ -16,7 +16,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import MAX_RULE_BYTES
-from p2pledger.primitives.responses.matching import IN_DOUBT
 
 
 class Wait(NamedTuple):
@@ -31,7 +30,7 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     """Return why an instruction waits; None if it waits for its counterpart, or differs from a trade."""
     if not read.block.has(Gate.PLACE_OF_TRADE) or not row.is_unmatched:
         return None
-    if row.rule == BEING_REGISTERED:
+    if row.situation is Situation.BEING_REGISTERED:
         return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
     if row.origin is Origin.VENUE:
         choice = f"if it is, both firms cancel {identifier.hex()[:16]}; if not, either affirms that as separate"
@@ -39,7 +38,7 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     if not row.is_side:
         return None
     if row.conflict:
-        is_in_doubt = row.rule == IN_DOUBT and _is_still_in_doubt(read, identifier, row)
+        is_in_doubt = row.situation is Situation.IN_DOUBT and _is_still_in_doubt(read, identifier, row)
         return _doubt(read, row.conflict) if is_in_doubt else None
     return _wait_of_side(read, identifier, row)
 
@@ -63,7 +62,7 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")
     if equal:
         return _doubt(read, equal)
-    if not row.rule.startswith(MATCH_REFUSED):
+    if row.situation is not Situation.MATCH_REFUSED:
         return None
     if find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)) is None:
         return None
