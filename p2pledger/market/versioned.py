@@ -10,13 +10,13 @@ Each key of ``before`` is the gate that has ended a frozen rule. A block runs th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from functools import wraps
 from typing import Concatenate
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.rule import BlockContext, Rule
-from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.schema.schemas import Operation
 
 type Step[**P, R] = Callable[Concatenate[Books, BlockContext, P], R]
@@ -35,10 +35,8 @@ class VersionedRule[OperationT: Operation]:
 
     def __init__(self, current: Rule[OperationT], *, before: Mapping[Gate, Rule[OperationT]]) -> None:
         self.current, self._frozen = current, _frozen_by_version(before)
+        self.must_sign = current.must_sign
         self.__doc__ = current.__doc__  # The reference of operations is generated from it.
-
-    def must_sign(self, books: Books, operation: OperationT) -> Iterator[bytes]:
-        return self.current.must_sign(books, operation)
 
     def execute(self, books: Books, operation: OperationT, block: BlockContext) -> None:
         self._frozen.get(block.rules_version, self.current).execute(books, operation, block)

@@ -15,7 +15,7 @@ def step(name):
 
 
 def rule(name):
-    return SimpleNamespace(execute=lambda books, operation, block: books.append(name))
+    return SimpleNamespace(must_sign=None, execute=lambda books, operation, block: books.append(name))
 
 
 @pytest.mark.parametrize("order", [list, reversed])
