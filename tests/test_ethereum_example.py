@@ -170,7 +170,7 @@ def test_the_seller_reveals_nothing_for_a_lock_with_other_terms(trade):
     terms, wallet, send = trade.terms, trade.wallets[1], trade.swap.send
     for wrong in (
         {"price": 5},
-        {"token": trade.demo.deploy(wallet, "token", terms.price)},
+        {"token": trade.demo.deploy(wallet, "token", terms.price)[0]},
         {"seller_address": terms.buyer_address},
         {"secret_hash": bytes(32)},
         {"cash_deadline_s": terms.cash_deadline_s - 1},
@@ -180,9 +180,39 @@ def test_the_seller_reveals_nothing_for_a_lock_with_other_terms(trade):
         send(wallet, trade.buyer.locks.open(other.cash_lock))
         with pytest.raises(trade.swap.Unsafe, match="no final lock"):
             trade.seller.claim_cash(trade.secret)
-    for wrong in ({"locks": terms.token}, {"chain_id": 1}):
+    for wrong in ({"locks": terms.token}, {"chain_id": 1}, {"locks_creation": "0x" + "00" * 32}):
         with pytest.raises(trade.swap.Unsafe, match="another chain or contract"):
             trade.parties(replace(terms, **wrong))
+
+
+def test_a_contract_with_the_genuine_code_from_another_constructor_is_refused(trade):
+    wallet = trade.wallets[1]
+    code = bytes(wallet.eth.get_code(trade.terms.locks))
+    # Store 1 in slot 7, and return the bytes after these 15 as the contract's code.
+    constructor = bytes.fromhex(f"6001 6007 55 61{len(code):04x} 80 600f 5f 39 5f f3")
+    sent = wallet.eth.send_transaction({"data": constructor + code})
+    address = wallet.eth.wait_for_transaction_receipt(sent)["contractAddress"]
+    assert bytes(wallet.eth.get_code(address)) == code
+    for creation in trade.terms.locks_creation, sent.to_0x_hex():
+        with pytest.raises(trade.swap.Unsafe, match="another chain or contract"):
+            trade.parties(replace(trade.terms, locks=address, locks_creation=creation))
+
+
+def test_a_buyer_resumes_with_a_token_that_replaces_no_allowance(trade):
+    wallet, assignment = trade.wallets[1], "    self.allowance[msg.sender][spender] = amount"
+    strict = f"    assert amount == 0 or self.allowance[msg.sender][spender] == 0\n{assignment}"
+    compiled = trade.swap.vyper.compile_code((FOLDER / "token.vy").read_text().replace(assignment, strict))
+    sent = wallet.eth.send_transaction({"data": f"{compiled['bytecode']}{trade.terms.price:064x}"})
+    terms = replace(trade.terms, token=wallet.eth.wait_for_transaction_receipt(sent)["contractAddress"])
+    token, (seller, buyer) = trade.swap.contract_at(wallet, "token", terms.token).functions, trade.parties(terms)
+    locked = seller.lock_bond(trade.secret)
+    trade.swap.send(wallet, token.approve(terms.locks, terms.price))
+    with reverts(""):
+        token.approve(terms.locks, terms.price).call()
+    buyer.lock_cash(locked.height, locked.id)
+    assert token.balanceOf(terms.locks).call() == terms.price
+    seller.claim_cash(trade.secret)
+    buyer.claim_bond()
 
 
 def test_the_seller_uses_only_its_own_secret(trade):

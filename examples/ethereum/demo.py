@@ -28,14 +28,18 @@ def connect_new_account(chain: EthereumTesterProvider) -> Web3:
     return web3
 
 
-def deploy(web3: Web3, name: str, *arguments: int) -> str:
+def deploy(web3: Web3, name: str, *arguments: int) -> tuple[str, str]:
+    """Return the new contract's address, and the hash of the transaction that has created it."""
     compiled = compile_contract(name)
     factory = web3.eth.contract(abi=compiled["abi"], bytecode=compiled["bytecode"])
-    return str(send(web3, factory.constructor(*arguments))["contractAddress"])
+    receipt = send(web3, factory.constructor(*arguments))
+    return str(receipt["contractAddress"]), receipt["transactionHash"].to_0x_hex()
 
 
 def agree(seller: Web3, buyer: Web3, secret_hash: bytes, now_s: int) -> Terms:
     """Deploy the contracts, and return the terms of 50 bonds for 5,012.50 in a token with six decimals."""
+    locks, locks_creation = deploy(seller, "hash_lock")
+    token, _ = deploy(buyer, "token", 100_000_000_000)
     return Terms(
         seller="broker-1",
         buyer="broker-2",
@@ -43,8 +47,9 @@ def agree(seller: Web3, buyer: Web3, secret_hash: bytes, now_s: int) -> Terms:
         quantity=50,
         bond_deadline_s=now_s + 24 * HOUR_S,
         chain_id=buyer.eth.chain_id,
-        locks=deploy(seller, "hash_lock"),
-        token=deploy(buyer, "token", 100_000_000_000),
+        locks=locks,
+        locks_creation=locks_creation,
+        token=token,
         seller_address=str(seller.eth.default_account),
         buyer_address=str(buyer.eth.default_account),
         price=5_012_500_000,

@@ -17,6 +17,7 @@ from typing import Any
 import vyper  # type: ignore[import-untyped]
 from web3 import Web3
 from web3.contract import Contract
+from web3.exceptions import TransactionNotFound
 from web3.types import BlockIdentifier, TxReceipt
 
 from p2pledger import Outcome, SignedTransaction, accept_risk, sync
@@ -35,7 +36,10 @@ class Unsafe(Exception):
 
 @dataclass(frozen=True)
 class Terms:
-    """The agreement of the parties. ``price`` is in the token's smallest units, and deadlines are Unix times."""
+    """The agreement of the parties. ``price`` is in the token's smallest units, and deadlines are Unix times.
+
+    ``locks`` is the address of hash_lock.vy, and ``locks_creation`` the hash of the transaction that created it.
+    """
 
     seller: str
     buyer: str
@@ -44,6 +48,7 @@ class Terms:
     bond_deadline_s: int
     chain_id: int
     locks: str
+    locks_creation: str
     token: str
     seller_address: str
     buyer_address: str
@@ -67,7 +72,7 @@ class Terms:
 @cache
 def compile_contract(name: str) -> dict[str, Any]:
     source = Path(__file__).with_name(f"{name}.vy").read_text()
-    return dict(vyper.compile_code(source, output_formats=["abi", "bytecode", "bytecode_runtime"]))
+    return dict(vyper.compile_code(source, output_formats=["abi", "bytecode"]))
 
 
 def contract_at(web3: Web3, name: str, address: str) -> Contract:
@@ -82,12 +87,31 @@ def send(web3: Web3, call: Any) -> TxReceipt:
     return receipt
 
 
+def has_genuine_locks(web3: Web3, terms: Terms) -> bool:
+    """Return whether a final transaction has created the agreed contract from hash_lock.vy.
+
+    Comparing the contract's code is not enough: other creation code could store an open lock without any tokens, and
+    then return the genuine code.
+    """
+    final_block = web3.eth.get_block("finalized")["number"]
+    identifier: Any = terms.locks_creation
+    try:
+        creation, receipt = web3.eth.get_transaction(identifier), web3.eth.get_transaction_receipt(identifier)
+    except TransactionNotFound:
+        return False
+    return (
+        creation["input"].to_0x_hex() == compile_contract("hash_lock")["bytecode"]
+        and receipt["contractAddress"] == Web3.to_checksum_address(terms.locks)
+        and receipt["status"] == 1
+        and receipt["blockNumber"] <= final_block
+    )
+
+
 class Party:
     """One side of a trade, with its own connections and keys. It stores nothing, so it can restart at any step."""
 
     def __init__(self, terms: Terms, ledger: sync.Ledger, web3: Web3) -> None:
-        code = web3.eth.get_code(Web3.to_checksum_address(terms.locks), "finalized").to_0x_hex()
-        if web3.eth.chain_id != terms.chain_id or code != compile_contract("hash_lock")["bytecode_runtime"]:
+        if web3.eth.chain_id != terms.chain_id or not has_genuine_locks(web3, terms):
             raise Unsafe("the terms name another chain or contract")
         if terms.bond_deadline_s < terms.cash_deadline_s + DEADLINE_GAP_S:
             raise Unsafe("the bond's deadline is not long enough after that of the cash")
@@ -137,6 +161,8 @@ class Buyer(Party):
         if client.hash_lock(agreed.id).statement.status != "open":
             raise Unsafe("the bond's lock has ended")
         token = contract_at(self.web3, "token", self.terms.token).functions
+        if token.allowance(self.terms.buyer_address, self.terms.locks).call():
+            send(self.web3, token.approve(self.terms.locks, 0))  # USDT does not replace one allowance by another.
         send(self.web3, token.approve(self.terms.locks, self.terms.price))
         send(self.web3, self.locks.open(self.terms.cash_lock))
 
