@@ -19,6 +19,7 @@ from typing import Final
 
 from p2pledger.engine.storage.errors import StorageFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.files import VOTES_FILE
+from p2pledger.engine.storage.scratch import vacuum
 from p2pledger.engine.storage.tables import (
     CHAIN_FILE,
     CHAIN_INDEXES,
@@ -268,6 +269,11 @@ class Connection:
                     self._sqlite.execute("ROLLBACK")
                 except sqlite3.Error:
                     pass
+
+    def vacuum(self) -> None:
+        """Rewrite the file without its free pages. That needs twice its data's size on the same disk."""
+        with self.lock, translate_errors(self.kind.name):
+            vacuum(self._sqlite, self.path.parent)
 
     def truncate_wal(self) -> None:
         """Checkpoint the write-ahead log and truncate it. The caller is the only writer.

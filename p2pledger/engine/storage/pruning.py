@@ -13,9 +13,11 @@ refuses the file. Each slice of blocks is deleted in one transaction, so a crash
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from p2pledger.engine.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
+from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.scratch import missing_mib
 from p2pledger.engine.storage.tables import (
     BATCHES,
@@ -144,5 +146,6 @@ def allow_shrinking(file: Connection) -> None:
     """
     if not _can_shrink(file) and not missing_mib(file.path.parent, 2 * _used_bytes(file)):
         file.run(f"PRAGMA auto_vacuum = {_INCREMENTAL_VACUUM}")
-        file.run("VACUUM")
+        with suppress(StorageFailed):  # Others may have taken the room meanwhile.
+            file.vacuum()
     file.truncate_wal()

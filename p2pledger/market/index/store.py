@@ -41,6 +41,7 @@ from p2pledger.engine.ledger.trade_records import estimate_trade_rows, stored_ta
 from p2pledger.engine.server.loop.resources import cache_kib
 from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.engine.storage.scratch import vacuum
 from p2pledger.market.history.packed import (
     JOURNAL,
     MAX_IN_BLOCK,
@@ -437,7 +438,7 @@ class Index(IndexReader):
         with self._transaction():
             self._runs.flush()
         with translate_errors(self.path):
-            self._writer.execute("VACUUM")
+            vacuum(self._writer, self.path.parent)
             self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
