@@ -40,8 +40,9 @@ def main() -> None:
         from p2pledger.cli.output import show_all_letters
         from p2pledger.cli.tree import build_app
         from p2pledger.engine.interruption import discard_stalled_output, interrupt_on_sigterm
-        from p2pledger.engine.system import raise_default_open_files
+        from p2pledger.engine.system import forbid_core_files, raise_default_open_files
 
+        forbid_core_files()
         raise_default_open_files()
         app = build_app()
         show_all_letters(sys.stdout)

@@ -375,6 +375,16 @@ def is_fork_safe() -> bool:
     return sys.platform == "linux" and _HAS_PROC
 
 
+def forbid_core_files() -> None:
+    """Keep a crash of this process or of its children from writing their memory, which may hold keys.
+
+    Linux ignores the limit if it pipes core files to a collector, so the filter leaves all memory out of those.
+    """
+    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
+    with suppress(OSError):
+        Path("/proc/self/coredump_filter").write_bytes(b"0")
+
+
 def signal_on_parent_death(number: int) -> None:
     """Request a signal when the thread that started this process ends. Only Linux sends one."""
     if prctl := _libc_function("prctl"):

@@ -36,9 +36,10 @@ _WARM_UP_S: Final = 1.0
 
 
 def prepare_process() -> None:
-    """Tune a process that runs only one node: its signals, output, file limit, allocator and GIL switch interval."""
+    """Tune a process that runs only one node: its signals, output, limits, allocator and GIL switch interval."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
     drop_failed_output()
+    system.forbid_core_files()
     raise_open_file_limit()
     # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of
     # rows that another had imported or written.
