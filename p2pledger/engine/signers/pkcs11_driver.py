@@ -20,7 +20,8 @@ from pkcs11 import Attribute, KeyType, Mechanism, MechanismFlag, ObjectClass, To
 
 _CURVE_NAMES: Final = (bytes.fromhex("06032b6570"), b"\x13\x0cedwards25519")
 """``CKA_EC_PARAMS`` in DER: the identifier 1.3.101.112, or the curve's name. A module may know only one of them."""
-_OCTET_STRING_OF_32: Final = b"\x04\x20"
+_POINT_HEADERS: Final = (b"", b"\x04\x20", b"\x03\x21\x00")
+"""Modules give the 32 bytes of a public key bare, as a DER OCTET STRING, or as a DER BIT STRING."""
 
 
 class Refusal(Exception):
@@ -102,11 +103,9 @@ def open_key(request: dict[str, Any]) -> tuple[Any, bytes]:
         _find_single_object(session, kind, label) for kind in (ObjectClass.PRIVATE_KEY, ObjectClass.PUBLIC_KEY)
     )
     point = public[Attribute.EC_POINT] if public.key_type == private.key_type == KeyType.EC_EDWARDS else b""
-    if len(point) != 32:  # Some modules wrap it in DER.
-        point = point.removeprefix(_OCTET_STRING_OF_32)
-    if len(point) != 32:
+    if len(point) < 32 or point[:-32] not in _POINT_HEADERS:
         raise Refusal("no_ed25519", f"the key {label!r} is not an Ed25519 key")
-    return private, point
+    return private, point[-32:]
 
 
 def _find_objects(session: Any, kind: ObjectClass, label: str) -> list[Any]:

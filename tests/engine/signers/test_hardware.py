@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger import Pkcs11Token, SignerFailed, sync
+from p2pledger import Keypair, Pkcs11Token, SignerFailed, sync
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.signers import pins
 from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE
@@ -83,6 +83,22 @@ def code_of(*arguments: object) -> str:
     done = p2pledger(*arguments, "--json")
     assert (done.code != 0, PIN in done.talk + done.data) == (True, False)
     return done.values["code"]
+
+
+@pytest.mark.parametrize("header", ["", "0420", "032100"], ids=["bare", "octet string", "bit string"])
+def test_each_encoding_of_a_public_key_is_read(device: Device, header: str) -> None:
+    keypair = Keypair.generate()
+    device.inspect(f"""
+both = {{Attribute.KEY_TYPE: KeyType.EC_EDWARDS, Attribute.TOKEN: True, Attribute.LABEL: "alice"}}
+both[Attribute.EC_PARAMS] = bytes.fromhex("06032b6570")
+secret = {{Attribute.CLASS: ObjectClass.PRIVATE_KEY, Attribute.VALUE: {keypair.seed!r}, Attribute.SIGN: True}}
+session.create_object(both | secret)
+point = {bytes.fromhex(header) + keypair.public_key!r}
+session.create_object(both | {{Attribute.CLASS: ObjectClass.PUBLIC_KEY, Attribute.EC_POINT: point}})
+""")
+    found = ok("keys", "pkcs11", device.home / "alice.json", *device.options, "--label", "alice")
+    assert found["public_key"] == keypair.public_key.hex()
+    ok("keys", "check", device.home / "alice.json")
 
 
 def test_a_generated_key_signs_and_cannot_leave_the_token(device: Device, tmp_path: Path) -> None:
