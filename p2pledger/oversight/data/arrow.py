@@ -10,6 +10,7 @@ import pyarrow
 import pyarrow.parquet
 
 from p2pledger.oversight.data.columns import Column, Kind, Row
+from p2pledger.primitives.text.dates import time_of_text
 
 _TYPES: Final = {
     Kind.INTEGER: pyarrow.int64(),
@@ -19,6 +20,7 @@ _TYPES: Final = {
     Kind.DAY: pyarrow.date32(),
     Kind.FLAG: pyarrow.bool_(),
 }
+_LAST_TIME_MS: Final = time_of_text("9999-12-31T23:59:59.999Z")
 
 
 def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
@@ -39,7 +41,21 @@ def _array(kind: Kind, values: Sequence[Any]) -> pyarrow.Array:
 
 def values_of(batch: pyarrow.RecordBatch) -> Iterator[tuple[Any, ...]]:
     """Yield the rows of an Arrow batch as tuples of Python values."""
-    return zip(*(column.to_pylist() for column in batch.columns), strict=True)
+    return zip(*map(_python_values, batch.columns), strict=True)
+
+
+def _python_values(column: pyarrow.Array) -> list[Any]:
+    """Convert a column. Python has no time after the year 9999, so that becomes Unix milliseconds, as in CSV."""
+    try:
+        return list(column.to_pylist())
+    except OverflowError:
+        if not pyarrow.types.is_timestamp(column.type):
+            raise
+    times_ms = column.cast(_TYPES[Kind.TIME], safe=False).cast(pyarrow.int64()).to_pylist()
+    return [
+        str(time_ms) if time_ms is not None and time_ms > _LAST_TIME_MS else value.as_py()
+        for value, time_ms in zip(column, times_ms, strict=True)
+    ]
 
 
 def write_parquet(
