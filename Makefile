@@ -23,7 +23,7 @@
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make clang   builds the core with clang 22, where a warning is an error, and runs its tests at each CPU level   CLANG=clang
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; needs micromamba
-#   make lowest  a smoke test of the command line and the web server at the lowest declared versions
+#   make lowest  a smoke test at the lowest declared versions, and with the lowest Trio beside the newest libraries
 #   make docs    the manual as a site with search, in build/site; needs npm, but no compiler
 #   make dist    the sdist and a manylinux wheel for this Python, in dist/
 #   make test-dist  the same, then runs the demo and the examples from the wheel, and from a Git URL

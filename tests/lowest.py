@@ -1,9 +1,10 @@
-"""``make lowest``: a smoke test of the command line and the web server at the lowest declared versions.
+"""``make lowest``: a smoke test of the command line, the web server and a replica at the lowest declared versions.
 
     python tests/lowest.py FOLDER CONSTRAINTS
 
 It makes an environment in FOLDER with the base dependencies, and runs this checkout in it, with the core that is
-already compiled. Indirect dependencies get their versions from the file CONSTRAINTS.
+already compiled. Indirect dependencies get their versions from the file CONSTRAINTS. A second run has the lowest
+Trio beside the locked versions of all others, which is what pip gives a user who already has that Trio.
 """
 
 import json
@@ -25,17 +26,17 @@ print(trio.run(Probe("sample").metrics))
 """
 
 
-def install(folder: Path, constraints: Path) -> Path:
-    project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
-    pins = [one.replace(">=", "==") for one in project["dependencies"]]
+def install(folder: Path, constraints: Path, lowest: str = "") -> Path:
+    """Install the lowest versions of the dependencies whose names begin with ``lowest``, and lock the others."""
+    needed = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]["dependencies"]
+    pins = [one.replace(">=", "==") for one in needed if one.startswith(lowest)]
     print("lowest:", *pins, flush=True)
-    venv.create(folder, clear=True, symlinks=True)
     python = folder / "bin/python"
-    direct = tuple(pin.partition("==")[0] + "==" for pin in pins)
+    direct = tuple(re.match(r"[\w-]+", pin)[0] + "==" for pin in pins)
     indirect = folder / "constraints.txt"
     indirect.write_text("\n".join(line for line in constraints.read_text().splitlines() if not line.startswith(direct)))
     pip = [sys.executable, "-m", "pip", "--python", python, "--quiet", "--disable-pip-version-check"]
-    subprocess.run([*pip, "install", "--no-compile", "--constraint", indirect, *pins], check=True)
+    subprocess.run([*pip, "install", "--no-compile", "--constraint", indirect, *needed, *pins], check=True)
     [libraries] = folder.glob("lib/python*/site-packages")
     (libraries / "p2pledger.pth").write_text(f"{REPOSITORY}\n")
     return python
@@ -74,9 +75,13 @@ def smoke(python: Path, scratch: Path) -> None:
             assert "Traceback" not in (log := web.stderr.read()), log
     finally:
         run("cluster down")
-    print("lowest: the command line and the web server work")
+    subprocess.run([python, REPOSITORY / "examples/key_value_store.py"], check=True, timeout=300, **options)
+    print("lowest: the command line, the web server and a replica work")
 
 
 if __name__ == "__main__":
-    with TemporaryDirectory() as temporary:
-        smoke(install(Path(sys.argv[1]).resolve(), Path(sys.argv[2])), Path(temporary))
+    environment = Path(sys.argv[1]).resolve()
+    venv.create(environment, clear=True, symlinks=True)
+    for names in "", "trio":
+        with TemporaryDirectory() as temporary:
+            smoke(install(environment, Path(sys.argv[2]), names), Path(temporary))
