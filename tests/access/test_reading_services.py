@@ -16,6 +16,7 @@ from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.server.reading_key import renew_reading_key, write_reading_key
 from p2pledger.engine.signers import session_keys
 from p2pledger.market.index.past import Past
+from p2pledger.oversight.verification.node_checks import node_checks
 from tests.cli.commands import environment
 from tests.cluster.institutions.alerts import DEPLOY
 from tests.cluster.institutions.market import KEEPER, TIMEOUT_S, issue_cash, market_in, pay
@@ -71,6 +72,20 @@ def test_a_reading_service_sees_no_key_that_transacts(market, file):
     # The running node may rename a temporary file between its listing and its search.
     assert [line for line in lines if not re.fullmatch("grep: .*/nodes/A/.*: No such file or directory", line)] == []
     assert code == (2 if lines else 1)
+
+
+@pytest.mark.parametrize("file", ["p2pledger-web", "p2pledger-export"])
+def test_a_reading_service_does_not_start_beside_a_key_that_it_cannot_hide(market, file):
+    text = (DEPLOY / f"{file}.service").read_text().replace("/var/lib/p2pledger", str(market.home / "A"))
+    [guard] = re.findall("^ExecStartPre=(.*)", text, re.MULTILINE)
+    assert subprocess.run(shlex.split(guard), capture_output=True, check=False).returncode == 1
+
+
+def test_doctor_shows_the_lag_of_the_index(market):
+    def index_checks():
+        return [(each["found"], each["advice"]) for each in node_checks(market.home / "A") if each["name"] == "index"]
+
+    wait_until(index_checks, [("A: 0 blocks behind", "")].__eq__)
 
 
 def test_the_web_process_reaches_its_node_with_the_session_key(market):

@@ -26,6 +26,7 @@ def doctor(
 ) -> None:
     """Check whether this machine is fit to run nodes. Exit code 1 if something would fail.
 
+    It tries a TLS handshake and the SQL that the stores need, and shows how far each index is behind its node.
     For a cluster, an institution or a manifest it also warns of each region whose loss would stop the network.
     For an institution it says who may read, who may issue and whether investors connect.
     For a network on an older rules version it lists the missing corrections, and says how to upgrade.

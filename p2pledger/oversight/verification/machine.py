@@ -6,16 +6,21 @@ import os
 import platform
 import shutil
 import socket
+import sqlite3
 import ssl
 import sys
 import tempfile
 import time
+from contextlib import closing, suppress
 from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
+from cryptography.exceptions import UnsupportedAlgorithm
+
 from p2pledger import core
 from p2pledger.engine import system
+from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
 from p2pledger.engine.server.hosting.open_files import NEEDED_FILES, open_file_limits
 from p2pledger.engine.server.loop.resources import processor_count
@@ -24,6 +29,35 @@ from p2pledger.primitives.errors import InvalidInput
 _REFERENCE_CORE_ADVICE: Final = (
     "nodes run far slower, and not at all with an application; install a C compiler and install p2pledger again"
 )
+_TLS_ADVICE: Final = (
+    "sessions need TLS 1.3 with Ed25519 certificates. Allow ed25519 in the SignatureAlgorithms of OpenSSL's "
+    "configuration, or name another configuration in OPENSSL_CONF"
+)
+_SQLITE_ADVICE: Final = "use a Python with SQLite 3.32 or newer, such as conda-forge's"
+_NEWEST_SQL: Final = """
+CREATE TABLE sample (name TEXT PRIMARY KEY, amount INTEGER) WITHOUT ROWID;
+INSERT INTO sample VALUES ('a', 1) ON CONFLICT (name) DO UPDATE SET amount = iif(amount, excluded.amount, 0);
+SELECT row_number() OVER (ORDER BY name) FROM sample WHERE (name, amount) > ('', 0);
+VACUUM INTO ':memory:';
+"""
+"""One use of each newer feature of SQLite that the stores need."""
+
+
+def _run_newest_sql() -> None:
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.executescript(_NEWEST_SQL)
+
+
+def _shake_hands() -> None:
+    """Open a TLS session in memory with a node's certificate, under this machine's policy. Raises ssl.SSLError."""
+    certificate, to_server, to_client = NodeCertificate.fresh(), ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = certificate.client_context.wrap_bio(to_client, to_server)
+    server = certificate.server_context.wrap_bio(to_server, to_client, server_side=True)
+    for end in (client, server) * 2:  # The second round answers a request for another key share.
+        with suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+    client.do_handshake()
+    server.do_handshake()
 
 
 def check_machine(directory: Path) -> list[dict[str, Any]]:
@@ -45,8 +79,15 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
     add("core", True, core.description(), slow)
     compiler = shutil.which(os.environ.get("CC", "gcc")) or shutil.which("cc")
     add("compiler", True, compiler or "none", "" if compiler or core.compiled else "needed to build the compiled core")
-    tls = ssl.HAS_TLSv1_3
-    add("tls 1.3", tls, ssl.OPENSSL_VERSION, "" if tls else "this Python's OpenSSL is too old")
+    for name, version, attempt, advice in (
+        ("tls 1.3", ssl.OPENSSL_VERSION, _shake_hands, _TLS_ADVICE),
+        ("sqlite", f"SQLite {sqlite3.sqlite_version}", _run_newest_sql, _SQLITE_ADVICE),
+    ):
+        try:
+            attempt()
+            add(name, True, version)
+        except (ssl.SSLError, ValueError, UnsupportedAlgorithm, sqlite3.Error) as error:
+            add(name, False, f"{version}: {error}", advice)
     _, most_files = open_file_limits()
     add(
         "open files",

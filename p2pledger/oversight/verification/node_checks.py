@@ -13,7 +13,14 @@ import trio
 
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
-from p2pledger.engine.directory.config import INDEX_FOLDER, KEY_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_config
+from p2pledger.engine.directory.config import (
+    INDEX_FOLDER,
+    KEY_FILE,
+    LOG_FILE,
+    SNAPSHOTS_FOLDER,
+    load_config,
+    load_genesis,
+)
 from p2pledger.engine.directory.contacts import CONTACTS_FILE, Contacts, host_and_port
 from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health, PeerPerformance
 from p2pledger.engine.server.integrity.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
@@ -25,6 +32,7 @@ from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed
 from p2pledger.engine.storage.files import VOTES_FILE
 from p2pledger.engine.storage.holds import Hold, holds_in
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.market.index.reader import IndexReader
 from p2pledger.oversight.verification.headroom import node_folders
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.display import escape_invisible
@@ -57,6 +65,7 @@ _SLOW_STAGES: Final = {
 _MIN_SAMPLES: Final = 16
 _NOTABLE_LAG_BLOCKS: Final = 64
 _PEERS_ADVICE: Final = "'node doctor' there shows its disk, signer and execution; else check its line and processor"
+_INDEX_ADVICE: Final = "history, reports and the explorer wait for it; if the lag does not shrink, read the node's log"
 _NOTABLE_MS: Final = 500
 _QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow 'p2pledger docs disaster-recovery'"
 
@@ -176,6 +185,7 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
         + _release_check(answered)
         + _latency_checks(answered)
         + _peer_check(answered)
+        + _index_check(folders, answered)
     )
 
 
@@ -195,6 +205,23 @@ def _address_check(folder: Path) -> list[dict[str, Any]]:
         found = f"it listens on port {config.listen_port}, and {config.address} does not answer from this machine"
         return [_check("address", True, found, _ADDRESS_ADVICE, warning=True)]
     return []
+
+
+def _index_check(folders: list[Path], healths: dict[str, Health]) -> list[dict[str, Any]]:
+    """Return the lag of each running node's index. It warns of an index that is unreadable or far behind."""
+    found, warns = [], False
+    for folder in folders:
+        if folder.name not in healths or not load_config(folder).index:
+            continue
+        try:
+            with closing(IndexReader(folder / INDEX_FOLDER, load_genesis(folder).network_id)) as index:
+                lag = max(0, healths[folder.name].height - index.height)
+            found.append(f"{folder.name}: {lag:,} blocks behind")
+            warns |= lag >= _NOTABLE_LAG_BLOCKS
+        except P2PLedgerError as error:
+            found.append(f"{folder.name}: {error.what}")
+            warns = True
+    return [_check("index", True, _joined(found), _INDEX_ADVICE * warns, warning=warns)] if found else []
 
 
 def _latency_checks(healths: dict[str, Health]) -> list[dict[str, Any]]:

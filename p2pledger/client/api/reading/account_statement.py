@@ -84,7 +84,7 @@ CREATE TABLE names (dealing TEXT PRIMARY KEY, name TEXT) WITHOUT ROWID;
 _INSERT_LINE_SQL: Final = "INSERT INTO lines VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _INSERT_NAME_SQL: Final = """
 INSERT INTO names VALUES (?, ?)
-ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
+ON CONFLICT (dealing) DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
 """
 """The SQL that stores a record's name for a transaction or reference. Conflicting names leave the name empty."""
 _SELECT_UNNAMED_SQL: Final = """
