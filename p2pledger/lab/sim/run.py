@@ -442,6 +442,10 @@ class Run:
         deadline_us = scenario.duration_us + scenario.bound_s * 1_000_000
         while is_alive and not self._is_done() and world.now_us < deadline_us:
             is_alive = self._advance_to(min(deadline_us, world.now_us + _SLICE_US))
+        # Under a chain engine a block can be under way at any moment, so the deadline must not fall into its delivery.
+        level_us = deadline_us + (0 if scenario.engine == "simplex" else 2 * scenario.interval_ms * 1_000)
+        while is_alive and not self._is_level() and world.now_us < level_us:
+            is_alive = self._advance_to(world.now_us + _SLICE_US)
         while is_alive and self._is_in_doubt() and world.now_us < deadline_us + _VERDICT_S * 1_000_000:
             is_alive = self._advance_to(world.now_us + _SLICE_US)
         if not is_alive:
@@ -517,14 +521,16 @@ class Run:
     def _height_of(machine: Machine) -> int:
         return -1 if machine.peer is None else machine.peer.final_height
 
+    def _is_level(self) -> bool:
+        return len({self._height_of(machine) for machine in self.honest}) <= 1
+
     def _is_done(self) -> bool:
         """Return whether every order has an outcome, and the honest nodes are idle at one height."""
         if any(client.waiting for client in self.clients) or self._to_open[1] > 0:
             return False
         if self._business is not None and not self._business.is_done:
             return False
-        heights = {self._height_of(machine) for machine in self.honest}
-        if len(heights) > 1 or self.world.now_us < self._last_order_us:
+        if not self._is_level() or self.world.now_us < self._last_order_us:
             return False
         return all(not self.world.evidence.blocks or self._rests(machine) for machine in self.honest)
 
