@@ -16,6 +16,7 @@ from typing import Literal
 
 import pytest
 
+from p2pledger.engine.storage.scratch import SCRATCH_PREFIX
 from tests.engine.storage.workload import finish_child, start_child
 
 SECTOR_BYTES = 512
@@ -132,6 +133,8 @@ class Disk:
                 self.now.pop(event.name, None)
             case "W" | "T":
                 self.now[event.name].pending.append(event)
+            case "S" if event.name.startswith(SCRATCH_PREFIX) and "/" not in event.name:
+                pass  # A scratch folder itself. Nothing may rely on what is in it.
             case "S" if not self.lies:
                 if event.name:
                     file = self.now[event.name]
@@ -151,4 +154,5 @@ class Disk:
         names = {"nothing": moments[0], "some": chance.choice(moments), "everything": moments[-1]}[arrived]
         for name, file in names.items():
             if not name.startswith("/"):  # A file without a name vanishes.
+                (directory / name).parent.mkdir(exist_ok=True)
                 (directory / name).write_bytes(file.after(arrived, chance))
