@@ -12,11 +12,13 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple
+
+import trio
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client
@@ -27,6 +29,7 @@ from p2pledger.client.api.preparing.own_sides import correction_if_rejected, fet
 from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_parties
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
 from p2pledger.client.api.preparing.references import resolve_instruction
+from p2pledger.client.api.preparing.signers import named_signers
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.client.api.sending.signing import policy_keys
@@ -51,7 +54,6 @@ from p2pledger.primitives.market.instructions import (
     SetHold,
     fit_own_reference,
     message_salt,
-    normalise_reference,
 )
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
@@ -73,18 +75,14 @@ from p2pledger.services.iso20022.incoming import (
     Rejected,
     Request,
     entered_request,
-    identity_of,
-    read_cancellation,
-    read_request,
     without_effect,
 )
+from p2pledger.services.iso20022.parsing import Group, Groups, Parsed
 from p2pledger.services.iso20022.settings import Settings, normalised
 from p2pledger.services.iso20022.turns import Transact, run_in_turns
 
-type _Group = dict[int, Envelope | Rejected]
-"""Messages by number: parsed, or why they cannot be."""
-_MAX_TOGETHER: Final = 64
-"""The most messages in one submission, whose order a node keeps."""
+type _Signers = tuple[bytes, list[Keypair]]
+"""A transaction's payer, and its keys."""
 _CALENDAR_TABLES: Final = (Table.REGISTERS, Table.CALENDARS)
 _CODES: Final[Mapping[int, str]] = {
     Reason.BAD_VALUE_DATE: "DDAT",
@@ -152,6 +150,14 @@ class _Result(NamedTuple):
     without_effect: tuple[str, ...] = ()
 
 
+@dataclass(slots=True)
+class _Lookup:
+    """A lookup of signers, for which other messages may wait. ``signers`` stays None if it fails."""
+
+    ended: trio.Event = field(default_factory=trio.Event)
+    signers: _Signers | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class Gateway:
     """Enters messages on the ledger. Create it with ``open``.
@@ -173,6 +179,10 @@ class Gateway:
     """Accounts by LEI, for the parties of the messages that had one."""
     _venues: dict[bytes, Sequence[VenueName]] = field(default_factory=dict, init=False, repr=False, compare=False)
     """The venues of each security whose messages had a place of trade."""
+    _signers: dict[tuple[str, tuple[bytes, ...]], _Lookup] = field(
+        default_factory=dict, init=False, repr=False, compare=False
+    )
+    """The lookups of the present group, by the sender and the accounts that the operations name."""
 
     @classmethod
     async def open(
@@ -205,70 +215,52 @@ class Gateway:
         Consecutive instructions with different TxIds are sent together. After an error, messages that were not reported
         may have entered all the same, and are duplicates in the next run.
         """
-        for group in self._independent_groups(numbers):
-            await self._process_group(group, report)
+        groups = Groups(self.inbox, numbers)
+        for group in groups:
+            await self._process_group(group, report, groups.parse_ahead)
 
-    async def _process_group(self, group: _Group, report: Callable[[Processed], object]) -> None:
+    async def _process_group(
+        self, group: Group, report: Callable[[Processed], object], meanwhile: Callable[[], Awaitable[None]]
+    ) -> None:
         """Process messages that share their reads, their submission, and the commits before and after it."""
         voted, results = await fetch_definitions(self.client, ISO20022_BYLAW), dict[int, _Result]()
+        self._signers.clear()
 
-        async def process(number: int, transact: Transact) -> None:
-            results[number] = await self._process(self.inbox.get(number), group[number], voted, transact)
+        async def process(message: Message, transact: Transact) -> None:
+            results[message.number] = await self._process(message, group[message.number], voted, transact)
 
         try:
             with self.inbox.deferred_commits():
-                await run_in_turns(self.client, [partial(process, number) for number in group], self.inbox.commit)
+                works = [partial(process, message) for message in self.inbox.get_all([*group])]
+                await run_in_turns(self.client, works, self.inbox.commit, meanwhile)
         except StorageFailed:
             results.clear()  # Only stored results are reported.
             raise
         finally:
-            for number in filter(results.__contains__, group):
-                report(Processed(results[number].outcome, self.inbox.get(number), results[number].without_effect))
-
-    def _independent_groups(self, numbers: Iterable[int]) -> Iterator[_Group]:
-        """Split messages into groups in which none refers to another. One without a TxId, a cancellation, is alone."""
-        group: _Group = {}
-        keys: set[tuple[str, str]] = set()
-        for number in numbers:
-            envelope: Envelope | Rejected
-            try:
-                envelope = Envelope.open(self.inbox.body(number))
-                tx_id, account = identity_of(envelope.document)
-            except Rejected as error:
-                envelope, tx_id, account = error, "", ""
-            key = normalise_reference(tx_id), account
-            if group and (not tx_id or key in keys or len(group) == _MAX_TOGETHER):
-                yield group
-                group, keys = {}, set()
-            if tx_id:
-                group[number] = envelope
-                keys.add(key)
-            else:
-                yield {number: envelope}
-        if group:
-            yield group
+            finished = [number for number in group if number in results]
+            for message in self.inbox.get_all(finished) if finished else ():
+                result = results[message.number]
+                report(Processed(result.outcome, message, result.without_effect))
 
     async def _process(
-        self, message: Message, envelope: Envelope | Rejected, voted: Sequence[Definition], transact: Transact
+        self, message: Message, parsed: Parsed, voted: Sequence[Definition], transact: Transact
     ) -> _Result:
-        tx_id, account = "", b""
+        envelope, request, tx_id, account = parsed.envelope, parsed.terms, parsed.tx_id, b""
         has_place, objection = False, None
         if message.instruction and await self._has_entered(message.instruction):
             return _Result("duplicate")
         try:
             if isinstance(envelope, Rejected):
                 raise envelope
-            tx_id, named = identity_of(envelope.document)
-            await self._look_up([named, message.sender])
+            await self._look_up([parsed.account, message.sender])
             with suppress(Rejected):
-                account = self._identifiers.account(named, "SAFE")
+                account = self._identifiers.account(parsed.account, "SAFE")
             objection = self._find_objection(message, envelope, voted)
-            envelope.check()
-            if envelope.is_cancellation:
-                cancellation = read_cancellation(envelope.document)
-                identifier, is_new = await self._cancel(message, cancellation, transact, objection)
+            if isinstance(request, Rejected):
+                raise request
+            if isinstance(request, Cancellation):
+                identifier, is_new = await self._cancel(message, request, transact, objection)
             else:
-                request = read_request(envelope.document)
                 try:
                     instruct = await self._instruct(request)
                     if self.settings.check_amounts and request.amount and request.transaction_type == "TRAD":
@@ -336,7 +328,7 @@ class Gateway:
         is_same = entered_request(self.inbox.body(origin.number)) == request if origin else message.may_have_entered
         if not is_same:
             return False
-        await self._signers([Cancel(identifier, account)], message.sender)  # A stranger learns nothing.
+        await self._find_signers([Cancel(identifier, account)], message.sender)  # A stranger learns nothing.
         return await self._has_entered(identifier)
 
     async def _enter(
@@ -351,7 +343,7 @@ class Gateway:
             operations += [AllowPartial(account, request.allows_parts, instruct.id) for account in own]
         if request.on_hold:
             operations.append(SetHold(instruct.id, instruct.by, True))
-        payer, keypairs = await self._signers(operations, message.sender)
+        payer, keypairs = await self._find_signers(operations, message.sender)
         is_known = self.inbox.origin_of(instruct.id) is not None
         if is_known or await self._has_entered(instruct.id, query_index=False):
             correction = await correction_if_rejected(self.client, instruct)
@@ -369,7 +361,7 @@ class Gateway:
         outcome = await transact(operations, payer, keypairs)
         while _is_dispensable(operations, outcome):
             del operations[outcome.operation]
-            outcome = await transact(operations, *await self._signers(operations, message.sender))
+            outcome = await transact(operations, *await self._find_signers(operations, message.sender))
         if outcome.ok:
             return True
         is_correction = operations[0] is not instruct
@@ -389,8 +381,23 @@ class Gateway:
         entered = (each for each in self.inbox.named(request.tx_id) if each.instruction == identifier)
         return any(entered_request(self.inbox.body(each.number)) == request for each in entered)
 
-    async def _signers(self, operations: Sequence[Operation], sender: str) -> tuple[bytes, list[Keypair]]:
+    async def _find_signers(self, operations: Sequence[Operation], sender: str) -> _Signers:
+        """Return the payer and the keys. A group's messages with the same sender and accounts share one lookup."""
         sender = identify_sender(sender or self.member, self.keys)
+        accounts = tuple(named_signers(operations, self.client.genesis.rules))
+        if not accounts:
+            return await self._fetch_signers(operations, sender)
+        if first := self._signers.get((sender, accounts)):
+            await first.ended.wait()
+            return first.signers or await self._fetch_signers(operations, sender)
+        lookup = self._signers[sender, accounts] = _Lookup()
+        try:
+            lookup.signers = await self._fetch_signers(operations, sender)
+        finally:
+            lookup.ended.set()
+        return lookup.signers
+
+    async def _fetch_signers(self, operations: Sequence[Operation], sender: str) -> _Signers:
         account = self.names.find_account(sender) if sender else None
         own = await policy_keys(self.client, account) if account else ()
         local = by_public_key(self.keys.values())
@@ -519,7 +526,7 @@ class Gateway:
         account = self._identifiers.account(request.account, "SAFE")
         # The signer comes first, so that a refusal tells a stranger nothing about the instruction.
         own = Cancel(instruction_id(account, request.tx_id), account)
-        payer, keypairs = await self._signers([own], message.sender)
+        payer, keypairs = await self._find_signers([own], message.sender)
         found = await self._to_cancel(account, request)
         side = await fetch_side_status(self.client, found.line.id)
         actor = side.participant if side and side.sender == account else account

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, fields
 from hashlib import sha256
@@ -223,10 +223,19 @@ class Inbox:
 
     def get(self, number: int) -> Message:
         """Return a message by its number. Raises InvalidInput ``unknown_message``."""
-        self._commit_if_pending(number)
-        for message in self._select("number = ?", number) if 0 < number < 2**63 else ():
-            return message
-        raise _unknown_message_error(number)
+        [message] = self.get_all([number])
+        return message
+
+    def get_all(self, numbers: Sequence[int]) -> list[Message]:
+        """Like ``get`` for the messages of a group, in one query."""
+        for number in numbers:
+            self._commit_if_pending(number)
+        valid = [number for number in numbers if 0 < number < 2**63]
+        found = {each.number: each for each in self._select(f"number IN ({', '.join('?' * len(valid))})", *valid)}
+        for number in numbers:
+            if number not in found:
+                raise _unknown_message_error(number)
+        return [found[number] for number in numbers]
 
     def body(self, number: int) -> bytes:
         """Return a message's bytes as they were received."""

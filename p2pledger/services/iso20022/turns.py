@@ -25,9 +25,15 @@ _TIMEOUT_S: Final = 60.0
 
 
 async def run_in_turns(
-    client: Client, works: Sequence[Callable[[Transact], Awaitable[None]]], before_sending: Callable[[], None]
+    client: Client,
+    works: Sequence[Callable[[Transact], Awaitable[None]]],
+    before_sending: Callable[[], None],
+    meanwhile: Callable[[], Awaitable[None]],
 ) -> None:
-    """Run each work with a replacement for ``Client.transact``. The first error cancels the others, and is raised."""
+    """Run each work with a replacement for ``Client.transact``. The first error cancels the others, and is raised.
+
+    ``meanwhile`` starts with each submission, to use the time until its block is final.
+    """
     waiting: dict[int, tuple[TransactionIntent, trio.Event]] = {}
     turn_ended = trio.Semaphore(0)
 
@@ -54,6 +60,7 @@ async def run_in_turns(
             while waiting:
                 sent = [waiting.pop(position) for position in sorted(waiting)]
                 before_sending()
+                nursery.start_soon(meanwhile)
                 await client.execute_intents([intent for intent, _ in sent], _TIMEOUT_S)
                 for _, resumed in sent:
                     resumed.set()

@@ -8,6 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.cli.trading import messages as commands
+from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.services.iso20022 import parsing
+from p2pledger.services.iso20022.entering import Gateway
 from p2pledger.services.iso20022.inbox import Inbox
 from tests.round_trips import counted_queries
 from tests.services.iso20022.back_office import Office, cluster, office
@@ -75,6 +79,42 @@ def test_a_group_has_two_commits_and_few_round_trips(office: Office, monkeypatch
         assert [(x["tx_id"], x["outcome"]) for x in lines] == [(f"G{number}-S", outcome) for number in range(128)]
         assert len(commits) == expected_commits
         assert queries.total() < 64, queries
+
+
+def test_a_group_looks_up_its_signers_once_for_each_account(office: Office, monkeypatch) -> None:
+    lookups, fetch = [], Gateway._fetch_signers
+    monkeypatch.setattr(Gateway, "_fetch_signers", lambda *given: lookups.append(given) or fetch(*given))
+    foreign = "<Id>broker-1<", "<Id>broker-3<"
+    lines = send(office, bulk_file(office, ("L1",), ("L2", *foreign), ("L3",), ("L4", *foreign), ("L5",)))
+    assert [line["code"] for line in lines] == ["", "SAFE", "", "SAFE", ""]
+    assert len(lookups) == 3  # A failure is not shared.
+    lookups.clear()
+    send(office, bulk_file(office, *((f"M{number}",) for number in range(65))))
+    assert len(lookups) == 2  # Keys may change between groups.
+
+
+def test_the_next_group_is_parsed_once_before_the_present_one_ends(office: Office, monkeypatch) -> None:
+    steps, parse, text = [], parsing.parse_message, commands._outcome_text
+    monkeypatch.setattr(parsing, "parse_message", lambda body: steps.append("parse") or parse(body))
+    monkeypatch.setattr(commands, "_outcome_text", lambda done: steps.append("report") or text(done))
+    path = bulk_file(office, *((f"P{number}",) for number in range(130)))
+    assert office.run("message", "in", path, "--as", "broker-1").code == 0
+    assert steps == ["parse"] * 128 + ["report"] * 64 + ["parse"] * 2 + ["report"] * 66
+
+
+def test_an_unreadable_later_message_lets_the_present_group_finish(office: Office, monkeypatch) -> None:
+    read = Inbox.body
+
+    def read_or_fail(self, number):
+        if b"U64-S" in (body := read(self, number)):
+            raise StorageFailed("the disk has failed")
+        return body
+
+    monkeypatch.setattr(Inbox, "body", read_or_fail)
+    path = bulk_file(office, *((f"U{number}",) for number in range(65)))
+    done = office.run("message", "in", path, "--as", "broker-1")
+    assert "the disk has failed" in done.talk
+    assert done.data.count(": entered as") == 64
 
 
 def test_two_spellings_of_an_account_in_one_group_share_their_tx_id(office: Office) -> None:
