@@ -13,6 +13,7 @@ from itertools import accumulate, product
 from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.reading.paging import estimate_row_count
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.reading.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -186,7 +187,7 @@ class Search:
             return None
 
     async def _scan(self, max_pages: int) -> bool:
-        """Scan the table of all instructions. Return False if it has more than ``max_pages`` pages."""
+        """Scan the table of all instructions. Return False once it appears to have more than ``max_pages`` pages."""
         client, after = self._market.client, b""
         for number in range(max_pages):
             lines = (await client.rows(InstructionRow.table, after=after, limit=_PAGE)).lines
@@ -200,8 +201,10 @@ class Search:
                         self._compare_scanned(row, identifier, found)
             if len(lines) < _PAGE:
                 return True
-            after = lines[-1][0]
-            self._progress("looking up", (number + 1) * _PAGE, 0)
+            count, after = (number + 1) * _PAGE, lines[-1][0]
+            if estimate_row_count(count, after) > max_pages * _PAGE:
+                break
+            self._progress("looking up", count, 0)
         return False
 
     def _keys(self, found: InstructionRow) -> list[bytes]:

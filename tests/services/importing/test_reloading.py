@@ -5,6 +5,8 @@ from datetime import timedelta
 import pytest
 
 from p2pledger import P2PLedgerError, accept_risk, sync
+from p2pledger.client.api.client import Client
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.services.importing import Format, import_market_sync
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, discrepancies, entered
@@ -15,6 +17,22 @@ from tests.services.importing.imports import TODAY, started
 def firms(tmp_path):
     with started(tmp_path) as cluster:
         yield Firms(cluster, tmp_path)
+
+
+def test_a_ledger_that_is_too_large_for_a_scan_is_recognised_from_one_page(firms, monkeypatch):
+    rows = [f"R-{number},1,{10 + number}" for number in range(200)]
+    assert entered(firms.load(SELLER, *rows)) == 200
+    pages, fetch = [], Client.rows
+
+    def fetch_counted(self, table, **options):
+        pages.append(table)
+        return fetch(self, table, **options)
+
+    monkeypatch.setattr(Client, "rows", fetch_counted)
+    monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 4)  # These 21 rows allow three pages.
+    report = firms.load(SELLER, *rows[:20], "NEW,1,5", dry_run=True, partial=True)
+    assert (report.tables["trades"].new, report.tables["trades"].present) == (1, 20)
+    assert pages.count(InstructionRow.table) == 1
 
 
 def test_changed_rejected_and_missing_trades_are_listed(firms, p2pledger):

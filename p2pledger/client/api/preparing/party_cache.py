@@ -29,7 +29,7 @@ from p2pledger.client.api.preparing.names import (
 )
 from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.client.api.preparing.references import names_with_accounts
-from p2pledger.client.api.reading.paging import fetch_all_pages
+from p2pledger.client.api.reading.paging import estimate_row_count, fetch_all_pages
 from p2pledger.client.api.reading.party_names import PARTIES_TABLE, decode_party_name
 from p2pledger.engine.rpc.connection import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.primitives.chain.genesis import Genesis
@@ -235,11 +235,10 @@ async def _fetch_first_parties(client: Client) -> Sequence[tuple[bytes, bytes]] 
 
 
 def _extrapolate_count(first_rows: Sequence[tuple[bytes, bytes]]) -> int:
-    """Estimate the number of parties from the first few. Accounts are hashes, so they are spread evenly."""
+    """Estimate the number of parties from the first few."""
     if len(first_rows) < _FEW_PARTIES:
         return len(first_rows)
-    last_account = int.from_bytes(first_rows[-1][0])
-    return len(first_rows) * 2**256 // (last_account + 1)
+    return estimate_row_count(len(first_rows), first_rows[-1][0])
 
 
 async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:

@@ -1,4 +1,4 @@
-"""Follows the cursor of a paged view."""
+"""Follows the cursor of a paged view, and estimates a table's size from its first pages."""
 
 from __future__ import annotations
 
@@ -25,3 +25,8 @@ async def fetch_all_pages[Page](
     statement = replace(page.statement, lines=tuple(sorted(lines, key=key) if key else lines))
     whole: Viewed[Page] = replace(page, statement=statement)
     return whole
+
+
+def estimate_row_count(count: int, last_key: bytes) -> int:
+    """Estimate the size of a table that has ``count`` rows up to a key. Its keys must be hashes."""
+    return count * (1 << 8 * len(last_key)) // (int.from_bytes(last_key) + 1)
