@@ -9,8 +9,8 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.responses.matching import Difference, TradeBreak
 from p2pledger.primitives.text.display import escape_invisible
+lazy from p2pledger.primitives.responses.matching import Difference, TradeBreak
 
 MAX_LABELS: Final = 1_000
 """The limit on identifiers in one query for labels."""

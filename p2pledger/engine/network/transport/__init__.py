@@ -20,5 +20,3 @@ from p2pledger.engine.network.transport.opening import open_session as open_sess
 from p2pledger.engine.network.transport.session import CloseReason as CloseReason
 from p2pledger.engine.network.transport.session import Counters as Counters
 from p2pledger.engine.network.transport.session import Session as Session
-from p2pledger.engine.network.transport.sessions import LinkFactory as LinkFactory
-from p2pledger.engine.network.transport.sessions import Sessions as Sessions
