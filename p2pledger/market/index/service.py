@@ -36,6 +36,7 @@ from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.record_proofs import part_of
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.budget import Budgeted
 from p2pledger.market.reading.readers import OutdatedRights
 from p2pledger.market.serving.queries import OF_ANY_STATE, answer_about
 from p2pledger.primitives.chain.genesis import Genesis
@@ -69,7 +70,9 @@ _SAMPLE_INTERVAL_S: Final = 0.5
 _STREAM_KINDS: Final = ("events", "explained_events", "executions")
 _PUBLIC_KINDS: Final = ("index_status", "reach", "outcomes", "moment")
 _POINT_KINDS: Final = ("holdings", "party")
-"""The state queries that read the rows of one account. They cost less than handing them to a worker."""
+"""The state queries that read the rows of one account. They usually cost less than handing them to a worker."""
+_MAX_POINT_ROWS: Final = 128
+"""The rows after which such a query leaves the event loop, and starts again in a worker. An asset costs two."""
 _TIMEOUT_S: Final = 5.0
 """The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
 _SHORT_TIMEOUT_S: Final = 1.0
@@ -343,24 +346,24 @@ class Service:
             known = ", ".join((*OF_ANY_STATE, "view"))
             raise _NoAnswer("unknown_query", f"query {kind!r} cannot read an earlier state; these queries can: {known}")
 
-        def answer() -> Answer:
-            return answer_or_fail(query, lambda: self._answer_at(height, query, reader))
+        def answer(max_rows: int = 0) -> Answer:
+            return answer_or_fail(query, lambda: self._answer_at(height, query, reader, max_rows))
 
-        if kind in _POINT_KINDS:
-            found = answer()
-        else:
+        found = answer(_MAX_POINT_ROWS) if kind in _POINT_KINDS else None
+        if found is None or found.code == "too_many_rows":
             found = await trio.to_thread.run_sync(answer, limiter=self._workers_for(reader))
         if found.code:
             raise _NoAnswer(found.code, str(found.result[0]))
         return found.result
 
-    def _answer_at(self, height: int, query: Query, reader: Identity) -> Answer:
-        """Answer a query about a past state. Unless it is one of ``_POINT_KINDS``, it runs in a thread."""
+    def _answer_at(self, height: int, query: Query, reader: Identity, max_rows: int) -> Answer:
+        """Answer a query about a past state: in the event loop within ``max_rows``, or in a thread if that is 0."""
         past, key, session = self._past, reader.node_key, reader.name
         try:
             past.block_context(height)
             if query.kind != "view":
-                state = _State(height, self._index.at(height))
+                rows = self._index.at(height)
+                state = _State(height, Budgeted(rows, query.kind, max_rows) if max_rows else rows)
                 return answer_about(state, self._root_after(height), query, past.reader(key, session))
             fields = Fields(query.arguments, what="query view", count=2)
             name, arguments = fields.text("name", most=64), fields.array("arguments", most=_MAX_ARGUMENTS)
