@@ -118,7 +118,8 @@ EXPLORER_PAGES: Final[Mapping[str, Sequence[str]]] = {
     "trades": ("trades?limit=50",),
     "a security's trades": (f"trades?asset={BOND}&limit=50",),
     "an instrument": [f"instruments/{SHARE}{part}" for part in ("", "/concentration", "/holders?limit=50", "/actions")],
-    "reports": ("reports/fails?limit=1", "reports/venues", "reports/exposure"),
+    "reports": [f"reports/{each}only_quick=true" for each in ("fails?limit=1&", "venues?", "exposure?")],
+    "an investor's exposure": (f"reports/exposure?party={quote(INVESTOR)}&only_quick=true",),
     "a block": ("blocks/50", "blocks/50/transactions", "views/settled?height=50", "blocks/50/fills"),
 }
 """The requests of those pages of the explorer (``services/web/static/pages/``) that show this market's business."""

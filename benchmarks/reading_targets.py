@@ -94,7 +94,9 @@ def _explorer(market: RunningMarket, investors: int) -> Iterator[Row]:
             began_s = time.perf_counter()
             answers = list(pool.map(market.get, addresses))
             seconds, slowest = time.perf_counter() - began_s, max(answers, key=lambda each: each.seconds)
-            refusal = next((each.refusal for each in answers if each.refusal), "")
+            # The page of reports answers this refusal by asking for a narrower question.
+            expected = ("", "too_many_rows") if page == "reports" else ("",)
+            refusal = next((each.refusal for each in answers if each.refusal not in expected), "")
             yield Row(f"explorer: {page}", Answer(seconds, 0, refusal), 1.0, f"/{addresses[answers.index(slowest)]}")
 
 

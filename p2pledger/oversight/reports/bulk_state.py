@@ -38,6 +38,7 @@ _POINTER_HEAD: Final = encode_trusted((0, 1))[:2]
 _INSTRUCTIONS: Final = int(Table.INSTRUCTIONS)
 _LEGS: Final = int(Table.LEGS)
 _TRADE_TABLES: Final = frozenset(TRADE_TABLES)
+_NAMING_TABLES: Final = frozenset({Table.OWNERS, Table.PARTIES})
 _MIN_BATCH: Final = 8
 _MAX_ANNOUNCED: Final = 65_536
 """With this many announced instructions, of up to about 2 KB each, the next batch replaces them."""
@@ -84,7 +85,7 @@ class BulkState:
         self._index, self._height, self._past = index, height, index.at(height)
         self._records = _empty_state()
         self._rows: defaultdict[int, dict[bytes, bytes | None]] = defaultdict(dict)
-        """By table, the rows from ``fetch``, and None for the keys that are known to have none."""
+        """By table, the rows that have been fetched by key, and None for the keys that are known to have none."""
         self._batches: dict[bytes, _Batch] = {}
         """The batch of each announced prefix."""
         self._prefix_sizes: tuple[int, ...] = ()
@@ -113,12 +114,16 @@ class BulkState:
         self._rows[Pieces.table] |= dict.fromkeys(pieces) | self._index.rows_at(Pieces.table, pieces, self._height)
 
     def read_ahead(self, table: int, prefixes: Sequence[bytes]) -> None:
-        """Announce the instructions that begin with these prefixes, which are sorted and have one length."""
-        if table != _INSTRUCTIONS:
-            return
-        if len(self._batches) >= _MAX_ANNOUNCED:
-            self._batches = {}
-        self._announce(prefixes)
+        """Announce the rows that begin with these prefixes, which are sorted and have one length.
+
+        Only instructions, and the owners and parties of whole accounts, are worth it.
+        """
+        if table == _INSTRUCTIONS:
+            if len(self._batches) >= _MAX_ANNOUNCED:
+                self._batches = {}
+            self._announce(prefixes)
+        elif table in _NAMING_TABLES and len(prefixes) >= _MIN_BATCH and len(prefixes[0]) == KEY_WIDTHS[table]:
+            self._rows[table] |= dict.fromkeys(prefixes) | self._index.rows_at(table, prefixes, self._height)
 
     def _announce(self, prefixes: Iterable[bytes]) -> None:
         if len(new := [each for each in prefixes if each not in self._batches]) >= _MIN_BATCH:

@@ -7,6 +7,7 @@ from copy import copy
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cache
+from itertools import batched
 from operator import itemgetter
 from typing import Final
 
@@ -15,12 +16,14 @@ from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.conditions.parties import accounts_of, holder_of, sub_accounts_in, sub_accounts_of
 from p2pledger.market.feature import NotApplicable
 from p2pledger.market.reading.access import Reading
-from p2pledger.oversight.reports.names import party_text
+from p2pledger.oversight.reports.names import fetch_names, party_text
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.amounts import amount_of
 
 _COLUMNS: Final = dict.fromkeys(("trades", "payments", "loans", "overdue", "secured", "conditional"), 0)
 _DEBTS: Final = itemgetter("trades", "payments", "loans", "overdue")
+_NAMED_AT_ONCE: Final = 65_536
+"""Accounts are scattered, so in a large market each bulk read of names touches most pages of their tables."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,11 +71,20 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
         return party_text(read.known, party if account in at_brokers else account)
 
     sums: defaultdict[tuple[str, str, bytes], dict[str, int]] = defaultdict(_COLUMNS.copy)
-    for feature in FEATURES:
-        for each in () if isinstance(feature.exposure, NotApplicable) else feature.exposure(read):
+    receivables = (
+        each
+        for feature in FEATURES
+        for each in (() if isinstance(feature.exposure, NotApplicable) else feature.exposure(read))
+        if each.amount and each.asset.startswith(asset)
+    )
+    seen = set[bytes]()
+    for page in batched(receivables, _NAMED_AT_ONCE, strict=False):
+        new = {account for each in page for account in (each.creditor, each.debtor)} - seen
+        fetch_names(read, new)
+        seen |= new
+        for each in page:
             pair = each.creditor_name or named(each.creditor), named(each.debtor)
-            is_wanted = each.asset.startswith(asset) and (not party or named(party) in pair)
-            if each.amount and pair[0] != pair[1] and is_wanted:
+            if pair[0] != pair[1] and (not party or named(party) in pair):
                 sums[*pair, each.asset][each.column] += each.amount
     gross = {place: sum(_DEBTS(columns)) for place, columns in sums.items()}
     lines, to_amount = [], cache(amount_of)  # Most numbers are 0, or repeat.

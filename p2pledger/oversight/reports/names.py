@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import replace
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Account, Asset
+from p2pledger.engine.ledger.tables import Account, Asset, Table
 from p2pledger.market.conditions.parties import holder_of, party_named
+from p2pledger.market.reading.access import Reading, read_ahead_of
 from p2pledger.market.reading.similar_names import listed_party
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.errors import InvalidInput
@@ -19,6 +21,13 @@ def party_text(books: Books, account: bytes) -> str:
     """Return the name of the party that owns an account, or the account in hexadecimal if it has no party."""
     party = party_named(books, holder_of(books, account))
     return account.hex() if party is None else party.name
+
+
+def fetch_names(read: Reading, accounts: Collection[bytes]) -> None:
+    """Let a past state fetch together the rows that ``party_text`` will read for these accounts."""
+    if read_ahead := read_ahead_of(read.version):
+        read_ahead(Table.OWNERS, sorted(accounts))
+        read_ahead(Table.PARTIES, sorted({holder_of(read.known, account) for account in accounts}))
 
 
 def find_party(books: Books, text: str) -> bytes:

@@ -13,6 +13,7 @@ from p2pledger.engine.ledger.tables import Party
 from p2pledger.market.conditions.claims import claim_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import Exposure
+from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.oversight.reports.prices import MAX_AGE_DAYS, Price, Prices
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
@@ -20,6 +21,8 @@ from p2pledger.primitives.market.groups import DIRECT_PARENT, LEI_FLAGGED, ULTIM
 from p2pledger.primitives.text.amounts import amount_of
 
 GROUPINGS: Final = ("party", "direct", "ultimate")
+_FEW_PARTIES: Final = 1_000
+"""Up to this many parties are looked up by name. For more, reading all parties is about as fast."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +105,10 @@ def _members(read: Reading, names: set[str], grouping: str) -> tuple[GroupMember
         claim = claim_of(read.books, read.block, party, topic) if read.scope.may_read(party) else None
         return "" if claim is None else claim.value
 
+    if grouping == "party" and len(names) <= _FEW_PARTIES:  # Only a flag is listed then, and flags are rare.
+        accounts = map(names_of(read.books).accounts.get, names)
+        if all(account and not claimed(account, LEI_FLAGGED) for account in accounts):
+            return ()
     parties = [(account, row, row.lei or account.hex()) for account, row in read.books.rows(Party)]
     parents: dict[str, dict[str, str]] = {DIRECT_PARENT: {}, ULTIMATE_PARENT: {}}
     titles: dict[str, str] = {}

@@ -1,14 +1,17 @@
 """The consolidated feed and the reports (docs/market/reports.md), limited to the reader's entitlement.
 
-A report begins at ``first`` (a height, time or date) and ends at the height of the response.
+A report begins at ``first`` (a height, time or date) and ends at the height of the response. With ``only_quick``, one
+that would take long is refused at once, so that a page can ask for a narrower question first.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from itertools import groupby, islice
 from typing import Annotated, Final
 
+from p2pledger.oversight.reports import workload
 from p2pledger.oversight.reports.exposure import Exposure, exposures
 from p2pledger.oversight.reports.exposure_graph import drawn_lines, exposure_svg
 from p2pledger.oversight.reports.fails import Fail, FailGroup, fails, grouped
@@ -93,6 +96,12 @@ def _assets(context: ReadContext, text: str) -> bytes:
     return find_assets(context.read.books, text) if text else b""
 
 
+def _require_quick(context: ReadContext, records: Iterable[object], narrower: str) -> None:
+    if workload.is_large(context.past, context.read, records):
+        hint = f"Give {narrower}, or omit only_quick"
+        raise InvalidInput("the report may take long in a market of this size", hint=hint, code="too_many_rows")
+
+
 def feed(
     context: ReadContext,
     asset: Word = "",
@@ -119,21 +128,36 @@ def feed(
     return Feed(tuple([trade for _, trade in page[:limit] if isinstance(trade, LabelledTrade)]), further)
 
 
-def venues_report(context: ReadContext, first: Word = "") -> Venues:
+def venues_report(context: ReadContext, first: Word = "", only_quick: bool = False) -> Venues:
     """The settlement latency of each venue's instructions."""
-    return Venues(venue_times(context.past, context.read, _before(context, first)))
+    before = _before(context, first)
+    if only_quick:
+        _require_quick(context, workload.venue_instructions(context.past, context.read, before), "a later first")
+    return Venues(venue_times(context.past, context.read, before))
 
 
-def fails_report(context: ReadContext, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
+def fails_report(
+    context: ReadContext, first: Word = "", after: Offset = 0, limit: Limit = 100, only_quick: bool = False
+) -> Fails:
     """Settlement fails by count, value, party, reason and age. With ``first``, also those that have ended since."""
-    found = fails(context.past, context.read, _before(context, first) if first else None)
+    before = _before(context, first) if first else None
+    if only_quick:
+        _require_quick(context, workload.failed_instructions(context.past, context.read, before), "a later first")
+    found = fails(context.past, context.read, before)
     return Fails(grouped(found), *page_of(found, after, limit))
 
 
 def exposure_report(
-    context: ReadContext, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
+    context: ReadContext,
+    party: MaybeAccount = b"",
+    asset: Word = "",
+    after: Offset = 0,
+    limit: Limit = 100,
+    only_quick: bool = False,
 ) -> Exposures:
-    """The exposures between parties, by asset."""
+    """The exposures between parties, by asset. ``only_quick`` limits only the whole market's."""
+    if only_quick and not (party or asset):
+        _require_quick(context, workload.open_trades(context.read), "a party or an asset")
     return Exposures(*page_of(exposures(context.read, party=party, asset=_assets(context, asset)), after, limit))
 
 

@@ -6,6 +6,7 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from p2pledger.market.catalogue import FEATURES
+from p2pledger.oversight.reports import workload
 from p2pledger.services.web.app import STATIC
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
@@ -79,6 +80,25 @@ def test_a_page_tells_what_there_is(page: Page) -> None:
         sized(page.go, full=page.open)(query)
         text = page.text()
         assert [word for word in words if word not in text] == [], (query, text)
+
+
+def test_the_reports_of_a_large_market_ask_for_a_narrower_question(page: Page, monkeypatch) -> None:
+    monkeypatch.setattr(workload, "MAX_RECORDS", 0)
+    page.open("?reports")
+    assert page.text().count("may take long") == 3
+    assert not page.run("return document.querySelector('main table')")
+    page.use("Compute it anyway")
+    page.sees("LACK")
+    assert page.text().count("may take long") == 2
+    page.run(
+        "const field = document.querySelector('[name=party]'); field.value = 'broker-3'; field.form.requestSubmit()"
+    )
+    page.sees("broker-1")
+    assert "Choose a party" not in page.text()
+    page.go("?reports&party=broker-33")
+    assert "broker-33" in page.text(".failure")
+    assert page.run("return document.querySelector('[name=party]').value") == "broker-33"
+    assert all("/reports/" in each["message"] for each in page.logged("browser")), "only the refusals are logged"
 
 
 def test_a_trade_shows_in_its_block_and_on_a_page_of_its_own(page: Page, objects: dict[str, str]) -> None:

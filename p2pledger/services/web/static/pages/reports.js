@@ -4,19 +4,54 @@ import { address, go, here } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { asset, link, namedAsset, partyLabel, reference, short, text } from "../links.js";
-import { dayChooser, empty, failure, heading, mark, pages, section, table } from "../parts.js";
+import { acting, dayChooser, empty, failure, heading, mark, pages, section, table } from "../parts.js";
 import { amount, duration, number, said, t, time } from "../words.js";
 
 export default async function ({ page, id, parameters, signal }) {
   const [title, first] = [t(`menu.${page}`), parameters.get("first") ?? ""];
+  const subject = Object.fromEntries(["party", "asset"].map((name) => [name, parameters.get(name) ?? ""]));
   const sections = page === "trades" ? [section("", () => pages("trades", { asset: id, first, limit: 50 }), tradeTable, { live: signal })] : [
-    section(t("report.fails"), () => get("reports/fails", { first, limit: 1 }), failTable, { wide: true }),
-    section(t("report.venues"), () => get("reports/venues", { first }), venueTable, { wide: true }),
-    section(t("report.exposure"), () => pages("reports/exposure"), exposureTable, { wide: true }),
-    section(t("report.valued"), () => valuation(parameters), valuedReport, { wide: true }),
+    report(t("report.fails"), (options) => get("reports/fails", { first, limit: 1, ...options }), failTable, t("report.long_period")),
+    report(t("report.venues"), (options) => get("reports/venues", { first, ...options }), venueTable, t("report.long_period")),
+    report(t("report.exposure"), (options) => pages("reports/exposure", { ...subject, ...options }), exposureTable, t("report.long_exposure"), subjectChooser(subject)),
+    section(t("report.valued"), () => valuation(parameters, subject.party), valuedReport, { wide: true }),
   ];
   return { title, body: [heading(text(id), title), dayChooser({ first }), h("div", { class: "sections" }, await Promise.all(sections))] };
 }
+
+/**
+ * A report that is shown at once only if it is quick. Otherwise `advice` stands beside a button that computes it.
+ *
+ * `form` narrows the question. A refusal is shown below it, so that the reader can correct the choice.
+ */
+function report(title, load, view, advice, form = null) {
+  const loadQuickly = () => load({ only_quick: true }).then((answer) => ({ answer }), (error) => {
+    if (error.code === "too_many_rows" || (form && error.code !== "not_entitled")) return { error };
+    throw error;
+  });
+  const offer = () => {
+    const result = h("div", {});
+    const compute = acting(result, async (button) => {
+      const answer = await load({});
+      button.closest("p").remove();
+      return view(answer);
+    });
+    return [empty(advice, h("button", { type: "button", onclick: compute }, t("report.compute"))), result];
+  };
+  const shown = ({ answer, error }) => [form, answer ? view(answer) : error.code === "too_many_rows" ? offer() : failure(error)];
+  return section(title, loadQuickly, shown, { wide: true });
+}
+
+function choose(event) {
+  event.preventDefault();
+  go(here(Object.fromEntries(new FormData(event.currentTarget))));
+}
+
+const subjectChooser = (subject) =>
+  h("form", { class: "filter", onsubmit: choose },
+    h("label", {}, t("report.party"), h("input", { name: "party", value: subject.party })),
+    h("label", {}, t("asset"), h("input", { name: "asset", value: subject.asset })),
+    h("button", {}, t("days.show")));
 
 /** Reports name a party by its name, or by its account where it has none. */
 const party = (name, label) => link(address("member", name), /^[0-9a-f]{64}$/.test(name) ? short(name) : text(label || partyLabel(name)));
@@ -77,18 +112,15 @@ const exposureTable = ({ rows, more }) =>
   }) : empty(t("report.no_exposure"));
 
 /** A refusal is shown below the form, so that the reader can correct the choice. */
-async function valuation(parameters) {
+async function valuation(parameters, party) {
   const chosen = Object.fromEntries(["money", "publisher", "grouping"].map((name) => [name, parameters.get(name) ?? ""]));
   chosen.grouping ||= "party";
-  return { chosen, ...(chosen.money ? await get("reports/valued-exposure", { ...chosen, limit: 1000 }).catch((error) => ({ error })) : {}) };
+  return { chosen, party, ...(chosen.money ? await get("reports/valued-exposure", { ...chosen, party, limit: 1000 }).catch((error) => ({ error })) : {}) };
 }
 
-function valuedReport({ chosen, error, lines, next, inside, members, prices, graph, drawn }) {
-  const submit = (event) => {
-    event.preventDefault();
-    go(here(Object.fromEntries(new FormData(event.currentTarget))));
-  };
-  const form = h("form", { class: "filter", onsubmit: submit },
+function valuedReport({ chosen, party, error, lines, next, inside, members, prices, graph, drawn }) {
+  const form = h("form", { class: "filter", onsubmit: choose },
+    h("label", {}, t("report.party"), h("input", { name: "party", value: party })),
     h("label", {}, t("report.money"), h("input", { name: "money", value: chosen.money, placeholder: "CNY@ICBC", required: true })),
     h("label", {}, t("report.publisher"), h("input", { name: "publisher", value: chosen.publisher })),
     h("label", {}, t("report.group"), h("select", { name: "grouping" },
