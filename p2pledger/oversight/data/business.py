@@ -15,7 +15,9 @@ from p2pledger.market.index.executions import may_read_execution, may_read_trade
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.market.reading.readers import Reader
 from p2pledger.oversight.data.columns import Row
+from p2pledger.oversight.data.selected import select
 from p2pledger.oversight.data.source import Source, pages
+from p2pledger.oversight.reports import workload
 from p2pledger.oversight.reports.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.oversight.reports.instructions import Found, Instructions
 from p2pledger.oversight.reports.pairing import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
@@ -86,10 +88,24 @@ def postings(source: Source) -> Iterator[Row]:
 
 
 def open_trades(source: Source) -> Iterator[Row]:
-    """Yield the trades that are open at the end of the period."""
+    """Yield the trades that are open at the end of the period, in the order of their first open instructions.
+
+    Each row ends with the identifier of that instruction.
+    """
     found, height = _Trades(source), source.selection.last
-    still_open = (each for each in found.of_pieces(found.instructions.open(), height) if each.is_open)
-    return _Block(source, height, found.scope).instructed(still_open)
+    positions, among = dict[bytes, bytes](), source.instructions
+    if among is None and (selected := select(source, found.instructions, workload.open_trades(found.read))):
+        among = sorted(selected.instructions)
+
+    def still_open() -> Iterator[Fulfilment]:
+        for piece, trade in found.of_pieces(found.instructions.open(among), height):
+            if piece != trade.trade.key:
+                positions[trade.trade.key] = piece
+            if trade.is_open:
+                yield trade
+
+    for row in _Block(source, height, found.scope).instructed(still_open()):
+        yield *row, positions.get(identifier := bytes.fromhex(row[1]), identifier).hex()
 
 
 def finished_trades(source: Source) -> Iterator[Row]:
@@ -97,8 +113,13 @@ def finished_trades(source: Source) -> Iterator[Row]:
 
     A row therefore never changes once it has been exported.
     """
-    found = _Trades(source)
-    for height, changes in found.instructions.blocks(max(0, source.selection.first - 1)):
+    found, after = _Trades(source), max(0, source.selection.first - 1)
+    if selected := select(source, found.instructions, workload.transactions(source.past, after, source.selection.last)):
+        heights = sorted(each for each in selected.heights if each > after)
+        blocks = found.instructions.blocks_among(heights, selected.instructions)
+    else:
+        blocks = found.instructions.blocks(after)
+    for height, changes in blocks:
         fills = list(trades_at(source.index, height))
         if not changes and not fills and not source.index.receipts(height)[0] and not has_sales(source.past, height):
             continue
@@ -114,11 +135,12 @@ class _Trades:
     def __init__(self, source: Source) -> None:
         past, self._source = source.past, source
         self.scope = source.scope or past.reader(past.node_key)
-        self.instructions = Instructions(past, reading_at(past, source.selection.last, self.scope))
+        self.read = reading_at(past, source.selection.last, self.scope)
+        self.instructions = Instructions(past, self.read)
 
     def ended(self, keys: Collection[bytes], height: int) -> Iterator[Fulfilment]:
         """Yield the trades whose last open pieces are among these instructions, which have ended in a block."""
-        for trade in self.of_pieces(map(self.instructions.at, keys, repeat(height)), height):
+        for _, trade in self.of_pieces(map(self.instructions.at, keys, repeat(height)), height):
             has_ended = False
             for piece in trade.pieces:
                 if piece.row.is_open:
@@ -128,8 +150,11 @@ class _Trades:
                 if has_ended:
                     yield trade
 
-    def of_pieces(self, pieces: Iterable[Found], height: int) -> Iterator[Fulfilment]:
-        """Yield each instruction's trade once. Instructions that not all sides have agreed to are skipped."""
+    def of_pieces(self, pieces: Iterable[Found], height: int) -> Iterator[tuple[bytes, Fulfilment]]:
+        """Yield each trade once, with the first of its instructions among ``pieces``.
+
+        Instructions that not all sides have agreed to are skipped.
+        """
         seen: set[bytes] = set()
         for piece in pieces:
             if not piece.row.is_agreed:
@@ -139,7 +164,7 @@ class _Trades:
                 continue
             found = fulfilment_of(self.instructions, trade, height, self)
             seen.add(trade.key)
-            yield found
+            yield piece.key, found
 
     def shows(self, found: Found) -> bool:
         if self._source.is_whole:

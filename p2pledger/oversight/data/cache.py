@@ -2,7 +2,8 @@
 
 A file is a *piece*: the rows of a history table for a range of heights, or those of a state table at one height. A scan
 walks the heights once. It reads a piece where one covers the next height, and otherwise derives rows and stores them.
-So pieces may overlap or vanish at any time, and commands need no lock.
+So pieces may overlap or vanish at any time, and commands need no lock. The open trades come from their piece of an
+earlier height where possible (``revision.py``).
 
 A piece's name says everything on which its rows depend. The piece is used only while all of that holds:
 
@@ -43,6 +44,7 @@ import pyarrow.parquet
 from p2pledger import __version__
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.oversight.data.arrow import batch_of, schema_of
+from p2pledger.oversight.data.revision import revise
 from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.data.tables import DataTable
 
@@ -102,7 +104,7 @@ class Cache:
         selection = source.selection
         found: Iterator[pyarrow.RecordBatch]
         if not table.is_cached:
-            found = (batch_of(table.columns, page) for page in pages(table.own_rows(source), table.page))
+            found = _derived_batches(table, source)
         else:
             first = selection.first if table.is_history else selection.last
             found = self._scan(_view_of(table, source), source, first, list(dict.fromkeys(["height", *names])))
@@ -116,7 +118,11 @@ class Cache:
             piece = max((each for each in pieces if each.first <= height <= each.last), key=_LAST, default=None)
             if piece is None:
                 end = min([last, *(each.first - 1 for each in pieces if each.first > height)])
-                yield from self._derive(view, source.between(height, end), short)
+                if view.table.is_history:
+                    yield from self._derive(view, source.between(height, end), short)
+                else:
+                    earlier = max((each for each in pieces if each.last < last), key=_LAST, default=None)
+                    yield from self._derive_state(view, source.between(last, last), earlier)
                 height, short = end + 1, None
                 continue
             pieces.remove(piece)
@@ -129,6 +135,18 @@ class Cache:
                     yield batch if is_inside else _between(batch, height, last)
                 height, short = piece.last + 1, piece if parquet.metadata.num_rows < PIECE_ROWS else None
 
+    def _derive_state(self, view: _View, source: Source, earlier: _Piece | None) -> Iterator[pyarrow.RecordBatch]:
+        """Yield the rows of a state table, and store them. ``earlier`` has those of a lower height."""
+        table, height, revised = view.table, source.selection.last, None
+        with ExitStack() as stack:
+            if table.is_revised and earlier is not None and (file := _open(earlier)) is not None:
+                revised = revise(table, source, pyarrow.parquet.ParquetFile(stack.enter_context(file)), earlier.last)
+            draft = stack.enter_context(closing(_Draft(table)))
+            for batch in _derived_batches(table, source) if revised is None else revised:
+                draft.add(batch)
+                yield batch
+            self._store(view, draft, height, height)
+
     def _derive(self, view: _View, source: Source, short: _Piece | None) -> Iterator[pyarrow.RecordBatch]:
         """Yield the rows of a range of heights, and store them. They are added to the ``short`` piece before them."""
         table, first = view.table, source.selection.first
@@ -140,7 +158,7 @@ class Cache:
                 first = short.first
                 for batch in earlier.combine_chunks().to_batches():
                     draft.add(batch)
-            for page in pages(table.own_rows(source), table.page):
+            for page in pages(table.stored_rows(source), table.page):
                 batch, cut = batch_of(table.columns, page), 0
                 if draft.rows >= PIECE_ROWS and page[-1][0] > draft.height:
                     cut = bisect_right(page, draft.height, key=itemgetter(0))
@@ -219,7 +237,7 @@ class _Draft:
     def __init__(self, table: DataTable) -> None:
         self._file = TemporaryFile(prefix="p2pledger-piece-")  # noqa: SIM115
         self._writer = pyarrow.parquet.ParquetWriter(
-            self._file, schema_of(table.columns), compression="zstd", write_statistics=False
+            self._file, schema_of(table.stored_columns), compression="zstd", write_statistics=False
         )
         self.rows = self.height = 0
 
@@ -235,6 +253,10 @@ class _Draft:
     def close(self) -> None:
         with self._file:
             self._writer.close()
+
+
+def _derived_batches(table: DataTable, source: Source) -> Iterator[pyarrow.RecordBatch]:
+    return (batch_of(table.stored_columns, page) for page in pages(table.stored_rows(source), table.page))
 
 
 def _view_of(table: DataTable, source: Source) -> _View:

@@ -78,6 +78,8 @@ class Source:
         at_brokers = sub_accounts_of(self.books, selection.party) if selection.party else ()
         self._sub_accounts = {each for each in at_brokers if scope is None or scope.looks_through(each)}
         self.accounts |= self._sub_accounts
+        self.instructions: Sequence[bytes] | None = None
+        """The instructions to which the open trades are limited, in order; None for all."""
         self._owners = Owners(past.index, self.scope)
         self._owners.fetch(self.accounts)
         self.time_at = lru_cache(_REMEMBERED)(past.index.time_at)
@@ -88,6 +90,12 @@ class Source:
         part = copy(self)
         part.selection, part.state = replace(self.selection, first=first, last=last), self.index.at(last)
         part.books = Books(part.state)
+        return part
+
+    def among(self, instructions: Sequence[bytes]) -> Source:
+        """Return this source with only the open trades of these sorted instructions, which are whole families."""
+        part = copy(self)
+        part.instructions = instructions
         return part
 
     def owners(self, accounts: Iterable[bytes] = ()) -> Owners:

@@ -32,7 +32,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.serving.contents import concerns, named_together
 from p2pledger.oversight.data.business import BUCKETS, LAST_DAY, finished_trades, open_trades, postings
-from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION, Column, Row
+from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION, Column, Kind, Row
 from p2pledger.oversight.data.cross_ledger import cross_ledger_legs
 from p2pledger.oversight.data.customers import customer_shares, sub_accounts
 from p2pledger.oversight.data.executions import executions
@@ -53,6 +53,8 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import operation_name
 from p2pledger.primitives.text.amounts import decimal_text
 
+POSITION: Final = Column("position", Kind.TEXT)
+"""The column that orders the open trades. Only the cache has it."""
 _OPERATIONS: Final = {code: operation_name(kind) for code, kind in OPERATIONS.items()}
 _NOTHING: Final = Holding().encode()
 type _Instructed = tuple[int, bytes, InstructionRow]
@@ -84,6 +86,8 @@ class DataTable:
     names_customers: bool = False
     """Whether its rows also depend on the rights of a reader that may read everything else."""
     is_cached: bool = True
+    is_revised: bool = False
+    """Whether the cache revises its earlier rows (``revision.py``). ``read`` then adds the ``POSITION``."""
 
     @property
     def spans_blocks(self) -> bool:
@@ -93,11 +97,19 @@ class DataTable:
     def columns(self) -> tuple[Column, ...]:
         return tuple(COLUMNS[name] for name in ("height", "time", *self.own.split(), "network_id", "schema_version"))
 
+    @property
+    def stored_columns(self) -> tuple[Column, ...]:
+        columns = self.columns
+        return (*columns[:-2], POSITION, *columns[-2:]) if self.is_revised else columns
+
     def rows(self, source: Source) -> Iterator[Row]:
-        own = self.own_rows(source)
+        own = self.stored_rows(source)
+        if self.is_revised:
+            own = (row[:-3] + row[-2:] for row in own)
         return own if self.history is None else chain(self.history.rows(source), own)
 
-    def own_rows(self, source: Source) -> Iterator[Row]:
+    def stored_rows(self, source: Source) -> Iterator[Row]:
+        """Yield the rows without those of ``history``, with the ``stored_columns``."""
         network, time_at = source.past.genesis.network_id.hex(), source.time_at
         return ((row[0], time_at(row[0]), *row[1:], network, SCHEMA_VERSION) for row in self.read(source))
 
@@ -599,6 +611,7 @@ _ALL: Final = (
         is_history=False,
         has_period=True,
         history=_FINISHED_TRADES,
+        is_revised=True,
     ),
     DataTable("register", "an account's holding of an asset", _HOLDING, _register, is_history=False),
     DataTable(

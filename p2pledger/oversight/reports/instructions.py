@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain, groupby, starmap
 from operator import itemgetter
@@ -120,16 +120,20 @@ class Instructions:
 
         ``among`` limits them to these identifiers.
         """
+        found = self.existing(open_candidates(self._read) if among is None else among)
+        return (each for each in found if each.row.is_open and each.row.is_principal)
+
+    def existing(self, identifiers: Sequence[bytes]) -> Iterator[Found]:
+        """Yield those of these instructions that the state has at the report's last height. They are read in bulk."""
         index, height = self._index, self._read.block.height
-        candidates = open_candidates(self._read) if among is None else among
-        for start in range(0, len(candidates), _OPEN_AT_ONCE):
+        for start in range(0, len(identifiers), _OPEN_AT_ONCE):
             self._check_time()
-            keys, state = candidates[start : start + _OPEN_AT_ONCE], BulkState(index, height)
+            keys, state = identifiers[start : start + _OPEN_AT_ONCE], BulkState(index, height)
             state.fetch(fetch_pointers(index, keys, height))
             books = Books(state)
             rows = {key: row for key in keys if (row := books.row(InstructionRow, key))}
             state.fetch(fetch_pointers(index, [row.pair for row in rows.values() if row.pair], height))
-            yield from (Found(key, row, height, books) for key, row in rows.items() if row.is_open and row.is_principal)
+            yield from (Found(key, row, height, books) for key, row in rows.items())
 
     def ended(self, after: int, selection: Selection | None = None) -> Iterator[Change]:
         """Yield the settlements, cancellations and rejections above a height."""
@@ -161,6 +165,13 @@ class Instructions:
         Blocks are read on demand in growing batches, so stopping early is cheap.
         """
         return self._blocks(range(after + 1, self._read.block.height + 1), newest_first)
+
+    def blocks_among(self, heights: Iterable[int], keys: Container[bytes]) -> Iterator[tuple[int, list[Change]]]:
+        """Like ``blocks`` for these heights, with only the changes of these instructions."""
+        for height in heights:
+            changes = [each for _, found in self._changes(height, height) for each in found if each.key in keys]
+            self._find_records({height: changes})
+            yield height, changes
 
     def _blocks(self, heights: range, newest_first: bool) -> Iterator[tuple[int, list[Change]]]:
         heights, size = heights[:: -1 if newest_first else 1], 1
@@ -229,6 +240,20 @@ class Instructions:
             trade = found if is_shown(found) else trade
             found = self.whole_of(found)
         return trade
+
+    def family_of(self, piece: Found) -> Iterator[bytes]:
+        """Yield the earliest ancestor of an instruction, and all that was made from it up to the last height."""
+        while (whole := self.whole_of(piece)) is not None:
+            piece = whole
+        last, waiting = self._read.block.height, [piece]
+        while waiting:
+            found = waiting.pop()
+            yield found.key
+            if found.row.is_open and found.height != last:  # It may have been split since.
+                found = self.latest(found.key, found.height, last) or found
+            if made := made_from(found.books, found.key, found.row):
+                since = last if found.row.is_open else self.closed_at(found)
+                waiting += filter(None, (self.latest(key, since, last) for key in made))
 
     def first_settled(self, found: Found) -> int:
         """Return the height at which an instruction or a piece of it first settled, or 0."""

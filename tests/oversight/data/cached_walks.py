@@ -26,7 +26,7 @@ import pytest
 from p2pledger.market.features.settlement.indexes import open_instructions
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.readers import ENTITLED, READERS
-from p2pledger.oversight.data import cache
+from p2pledger.oversight.data import business, cache, revision, selected
 from p2pledger.oversight.data.arrow import batch_of, values_of
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES, DataTable
@@ -41,7 +41,7 @@ from p2pledger.primitives.market.parties import Allocate, IssueClaim, RegisterAc
 from p2pledger.primitives.policies import Policy
 from tests.market.closing import KEEPERS
 from tests.market.index.fed_walk import ChainStage, FedNode, founded
-from tests.market.market_world import BOND, CASH, account
+from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import dvp, instruct
 from tests.market.walk import sides
@@ -139,6 +139,7 @@ def draw_queries(draw: random.Random, withdrawn: str) -> list[Query]:
 def single_reads() -> Iterator[None]:
     """Switch off what the derivation of trades does only for speed."""
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(business, "select", lambda *_: None)
         patch.setattr(instructions, "fetch_pointers", lambda *_: {})
         patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
         patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
@@ -184,6 +185,45 @@ def disturb(folder: Path, draw: random.Random) -> str:
     return fault
 
 
+def count_shortcuts(patch: pytest.MonkeyPatch, counts: Counter[str]) -> None:
+    """Also select whenever the index can, although a scan of so small a market is faster."""
+
+    def select(*arguments):
+        found = selected.select(*arguments)
+        counts["selections"] += found is not None
+        return found
+
+    def revise(*arguments):
+        batches = revision.revise(*arguments)
+        counts["revisions of open trades" if batches else "refused revisions"] += 1
+        return batches
+
+    patch.setattr(cache, "revise", revise)
+    patch.setattr(business, "select", select)
+    patch.setattr(selected, "_COST", 0)
+
+
+def follow_open_trades(node: FedNode, past: Past, stop: int, filters: Selection, draw: random.Random) -> None:
+    """Read the open trades every few blocks up to ``stop``, so that each answer is a revision of the one before."""
+    table = replace(TABLES["trades"], history=None)
+    while node.height < stop:
+        node.finalise(min(stop - node.height, draw.choice((1, 2, 5, 20))))
+        node.catch_up()
+        selection = replace(filters, last=node.height)
+        assert rows_from_cache(past, table, selection) == expected_rows(past, table, selection), selection
+
+
+def compare_selections(past: Past, opening: int, draw: random.Random) -> None:
+    """Read the trades of some parties and of a security, for any period and without the cache."""
+    table, parties = TABLES["trades"], draw.sample(("alice", "bob", "carol", "dave", "broker", "dealer"), 3)
+    for asset, party in *((b"", account(name)) for name in parties), (draw.choice((BOND, SHARE)), b""):
+        first, last = sorted(draw.choices(range(opening, past.index.height + 1), k=2))
+        selection = Selection(draw.choice((first, opening)), draw.choice((last, past.index.height)), asset, party)
+        rows = list(table.rows(Source(past, selection)))
+        with single_reads():
+            assert rows == list(table.rows(Source(past, selection))), selection
+
+
 def by_height(rows: list) -> dict[int, list]:
     return {height: list(own) for height, own in groupby(rows, itemgetter(0))}
 
@@ -222,9 +262,11 @@ def compare(seed: int, directory: Path) -> Counter[str]:
         patch.setattr(cache, "PIECE_ROWS", draw.choice((1, 4, 30, 1_000)))
         if seed % 4:
             small_batches(patch)
+        count_shortcuts(patch, counts)
+        node.finalise(founded(*NETWORKS[seed % len(NETWORKS)]).height)
+        node.catch_up()
         for stop in stops:
-            node.finalise(stop - node.height)
-            node.catch_up()
+            follow_open_trades(node, past, stop, queries[0].filters, random.Random(stop))
             for query in queries:
                 if query.kind != "withdrawn" and draw.randrange(3):
                     continue
@@ -247,6 +289,7 @@ def compare(seed: int, directory: Path) -> Counter[str]:
         counts["corrections"] = sum("correct_instruction" in row[6] and row[8] == "ok" for row in names)
         for row in expected_rows(past, TABLES["trades"], Selection(opening, node.height)):
             counts[f"{row[-3]} trades"] += 1
+        compare_selections(past, opening, random.Random(seed))
         compare_after_pruning(node, past, [queries[0], *draw.sample(queries[1:], 2)], draw)
     return counts
 

@@ -14,20 +14,24 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.index.past import Past
-from p2pledger.oversight.data import cache
+from p2pledger.oversight.data import cache, selected
 from p2pledger.oversight.data.arrow import values_of
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES, DataTable
 from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transfer
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, part_id
+from p2pledger.primitives.market.instructions import Affirm, Leg, SetHold
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.policies import Policy
 from tests.market.market_world import BOND, CASH, account
 from tests.market.small_market import key
-from tests.market.trading import TODAY, at
+from tests.market.trading import TODAY, at, dvp
 from tests.market.walk.stage import opened, opening
 from tests.oversight.data import cached_walks
-from tests.oversight.data.trading_days import ALICE, BOB, trading_days
+from tests.oversight.data.trading_days import ALICE, BOB, DAVE, HELD_DAYS, made, trading_days
+
+TRADES = TABLES["trades"]
 
 KILLED = """
 import os, signal, sys
@@ -58,13 +62,13 @@ def days(tmp_path):
 @pytest.fixture
 def derived(monkeypatch):
     """The table and the heights of each derivation."""
-    calls, own_rows = [], DataTable.own_rows
+    calls, stored_rows = [], DataTable.stored_rows
 
     def noting(table, source):
         calls.append((table.name, source.selection.first, source.selection.last))
-        return own_rows(table, source)
+        return stored_rows(table, source)
 
-    monkeypatch.setattr(DataTable, "own_rows", noting)
+    monkeypatch.setattr(DataTable, "stored_rows", noting)
     return calls
 
 
@@ -125,6 +129,66 @@ def test_only_new_blocks_and_open_trades_are_derived_and_pieces_do_not_pile_up(d
     assert modes == [0o700, 0o600, 0o600]
 
 
+@pytest.fixture
+def revised(monkeypatch):
+    """The instructions of each derivation of open trades; None for all."""
+    calls = []
+
+    def noting(source):
+        calls.append(source.instructions)
+        return TRADES.read(source)
+
+    monkeypatch.setitem(TABLES, "trades", replace(TRADES, read=noting))
+    return calls
+
+
+def test_new_blocks_revise_only_the_families_that_they_touch(days, revised):
+    def derived_after(*transactions):
+        days.block(days.world.now_ms + 1, *transactions)
+        days.index()
+        revised.clear()
+        found, [instructions] = scan(days.directory, "trades"), revised
+        assert found == expected(days.directory, "trades")
+        return instructions and set(instructions)
+
+    scan(days.directory, "trades")
+    parts, block = (made(0, name, dvp()).id for name in ("PARTS", "BLOCK"))
+    in_part = {parts, part_id(parts, 1), block, part_id(block, 1), part_id(block, 2)}
+    always = derived_after(([Transfer(ALICE, BOB, BOND, 1)], "alice"))
+    assert in_part <= always
+    new = made(0, "NEW", dvp(), settle_day=TODAY + 9)
+    assert derived_after(([new], "sse")) == {*always, new.id}
+    shares = Allocation(BOB, 7), Allocation(BOB, 3)
+    family = {*always, new.id, part_id(new.id, 1), part_id(new.id, 2)}
+    assert derived_after(([AllocateBlock(new.id, BOB, BOND, shares)], "bob")) == family
+    assert derived_after() == always
+    assert derived_after(([SetHold(part_id(new.id, 2), BOB, True)], "bob")) == family
+    for _ in range(HELD_DAYS + 1):
+        days.play()
+        assert scan(days.directory, "trades") == expected(days.directory, "trades")
+
+
+def test_a_partys_trade_is_followed_into_allocations_that_do_not_name_it(days, monkeypatch):
+    monkeypatch.setattr(selected, "_COST", 0)
+    block = made(0, "HANDED-ON", dvp("alice", "dave"), settle_day=TODAY + 2)
+    shares = Allocation(BOB, 7), Allocation(BOB, 3)
+    days.block(
+        days.world.now_ms + 1,
+        ([block], "sse"),
+        ([AllocateBlock(block.id, DAVE, BOND, shares, (ALICE,))], "dave bob alice"),
+    )
+    statuses = []
+    for _ in range(HELD_DAYS + 1):
+        days.play()
+        with closing(Past.beside(days.directory)) as past:
+            selection = Selection(days.ends[-2] + 1, past.index.height, party=DAVE)
+            rows = list(TRADES.rows(Source(past, selection)))
+            with cached_walks.single_reads():
+                assert rows == list(TRADES.rows(Source(past, selection)))
+        statuses += [row[-3] for row in rows if row[2] == block.id.hex()]
+    assert statuses == ["pending", "settled"]
+
+
 def test_a_reader_sees_neither_the_operators_pieces_nor_its_own_after_a_withdrawal(days):
     everything = scan(days.directory, "trades")
     assert scan(days.directory, "trades", reader="carol") == everything
@@ -156,6 +220,20 @@ def test_an_account_that_gets_its_owner_later_keeps_its_earlier_rows(days):
     found = scan(days.directory, "trades")
     assert [row[9] for row in found if row[8] == later.hex()] == [None, "bob"]
     assert found == expected(days.directory, "trades")
+
+
+def test_an_open_trade_shows_the_owner_that_its_account_gets_later(days):
+    later = opened("loose-0")
+    legs = [Leg(ALICE, later, BOND, 1), Leg(later, ALICE, CASH, 5)]
+    trade = replace(made(0, "LOOSE", legs, "alice", "bob", settle_day=TODAY + 9), counterparty=later)
+    days.block(at(TODAY + 1, 1), ([opening("loose-0")], "alice"))
+    days.block(at(TODAY + 1, 2), ([trade, Affirm(trade.id, later, trade.digest)], "alice loose-0"))
+    days.index()
+    before = scan(days.directory, "trades")
+    registration = RegisterAccount(later, BOB, account("csdc"), Tier.INVESTOR, AccountKind.OWN)
+    days.block(at(TODAY + 1, 3), ([registration], "bob csdc loose-0"))
+    days.index()
+    assert [row[9] for row in before + scan(days.directory, "trades") if row[8] == later.hex()] == [None, "bob"]
 
 
 def test_another_chain_in_the_same_file_is_derived_again(days, tmp_path):

@@ -12,9 +12,14 @@ from p2pledger.market.index import packed_layer
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.queries import Queries
 from p2pledger.market.index.reader import PastState
+from p2pledger.oversight.data import selected
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
+from p2pledger.oversight.reports import workload
 from p2pledger.oversight.reports.trail.replay import trail
 from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS
@@ -25,14 +30,19 @@ from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.walk.stage import LEAST_FEE
 
 ALICE, DAVE = account("alice"), account("dave")
+MONEY = asset_text(CASH)
 QUESTIONS = {
     "a party's trades": lambda context: reports.feed(context, party=DAVE).lines,
     "a security's trades": lambda context: reports.feed(context, asset=asset_text(SHARE)).lines,
     "a party's exposure": lambda context: reports.exposure_report(context, party=DAVE).lines,
     "a security's exposure": lambda context: reports.exposure_report(context, asset=asset_text(SHARE)).lines,
+    "a party's valued exposure": lambda context: reports.valued_exposure_report(context, MONEY, party=DAVE).lines,
+    "a party's table of trades": lambda context: table_of_trades(context, party=DAVE),
+    "a security's table of trades": lambda context: table_of_trades(context, asset=SHARE),
     "exceptions": lambda context: instructions.exceptions(context).lines,
     "fails": lambda context: reports.fails_report(context, first="1").lines,
     "venues": lambda context: [reports.venues_report(context)],
+    "the page of reports": lambda context: quick_reports(context),
     "a party's trail": lambda context: trail_of(context, "dave"),
     "a firm's decisions": lambda context: [decisions.decisions(context, ALICE)],
 }
@@ -43,6 +53,23 @@ BULK_QUESTIONS = {
     "the market's exposure": lambda context: reports.exposure_report(context).lines,
 }
 """These read all of Alice's open trades."""
+
+
+def quick_reports(context):
+    """The market has one fail, no venue's instruction, and too many open trades."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(workload, "MAX_RECORDS", 10)
+        with pytest.raises(InvalidInput) as refusal:
+            reports.exposure_report(context, only_quick=True)
+        assert refusal.value.code == "too_many_rows"
+        assert reports.exposure_report(context, party=DAVE, only_quick=True).lines
+        return [*reports.fails_report(context, only_quick=True).lines, reports.venues_report(context, only_quick=True)]
+
+
+def table_of_trades(context, **filters):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(selected, "_COST", 0)
+        return list(TABLES["trades"].rows(Source(context.past, Selection(0, context.height, **filters))))
 
 
 def trail_of(context, name):
