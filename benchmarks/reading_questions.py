@@ -39,8 +39,9 @@ _SENDING_OPTIONS: Final = {"--once", "--simulate", "--timeout"}
 _NOT_READING: Final = (
     *("bench", "cluster", "demo", "fix", "keys", "link", "node", "tx raw", "network genesis", "network restart"),
     *("account follow", "audit acknowledge", "confidential serve", "message dismiss", "message retry"),
+    *("money rscoin close", "money rscoin collect", "money rscoin end", "money rscoin resume", "network rules upgrade"),
 )
-"""Commands and groups that start or change something without sending a transaction, or that never end."""
+"""Commands and groups that start or change something but lack the options of sending, or that never end."""
 
 
 @dataclass(frozen=True, slots=True)

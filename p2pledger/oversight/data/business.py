@@ -115,8 +115,8 @@ def finished_trades(source: Source) -> Iterator[Row]:
     """
     found, after = _Trades(source), max(0, source.selection.first - 1)
     if selected := select(source, found.instructions, workload.transactions(source.past, after, source.selection.last)):
-        heights = sorted(each for each in selected.heights if each > after)
-        blocks = found.instructions.blocks_among(heights, selected.instructions)
+        ends = selected.ends
+        blocks = found.instructions.prefetched((at, sorted(ends[at])) for at in sorted(ends) if at > after)
     else:
         blocks = found.instructions.blocks(after)
     for height, changes in blocks:
@@ -125,7 +125,7 @@ def finished_trades(source: Source) -> Iterator[Row]:
             continue
         block = _Block(source, height, found.scope)
         yield from block.instructed(found.ended(dict.fromkeys([each.key for each in changes if each.is_end]), height))
-        yield from block.transacted()
+        yield from block.transacted(selected.transactions.get(height, ()) if selected else None)
         yield from block.filled(fills)
 
 
@@ -197,9 +197,9 @@ class _Block:
                 trade = each.trade
                 yield from self._rows(trade.key, self._pairing.of_legs(trade.row, each.legs), each)
 
-    def transacted(self) -> Iterator[Row]:
+    def transacted(self, only: Collection[int] | None) -> Iterator[Row]:
         place = self._source.past, self._height
-        for identifier, deals in chain(self._pairing.of_transactions(*place), self._pairing.of_sales(*place)):
+        for identifier, deals in chain(self._pairing.of_transactions(*place, only), self._pairing.of_sales(*place)):
             yield from self._rows(identifier, deals, None)
 
     def filled(self, fills: Iterable[tuple[ExecutionEntry, ExecutionEntry, BookLabel]]) -> Iterator[Row]:

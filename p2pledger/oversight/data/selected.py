@@ -7,24 +7,29 @@ with the first block whatever the period is. It has more than the filters keep, 
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.oversight.data.source import Source
-from p2pledger.oversight.reports.instructions import Instructions
+from p2pledger.oversight.reports.instructions import Change, Instructions
 from p2pledger.oversight.reports.selection import MAX_ACCOUNTS, Selection, select_accounts, select_security
 from p2pledger.oversight.reports.successors import made_from
+from p2pledger.oversight.reports.trades import trading_positions
 
-_COST: Final = 2
+_COST: Final = 5
 """A selected event costs about as much as this many trades of a scan."""
 _MAX_EVENTS: Final = 200_000
 """The limit on the selected events, and thus on the memory of a selection."""
 
 
 class Selected(NamedTuple):
-    heights: set[int]
+    """By height, the ends of instructions and the ``trading_positions``; and the identifiers of all instructions."""
+
+    ends: defaultdict[int, set[Change]]
+    transactions: dict[int, set[int] | None]
     instructions: set[bytes]
 
 
@@ -36,21 +41,23 @@ def select(source: Source, instructions: Instructions, scanned: Iterator[object]
     selection = _postings_of(source)
     if selection is None or source.index.base or selection.first > 1 or not _is_cheaper(source, selection, scanned):
         return None
-    found, made = Selected(set(), set()), set[bytes]()
+    found, made = Selected(defaultdict(set), {}, set()), set[bytes]()
 
-    def made_at(key: bytes, height: int) -> list[bytes]:
-        whole = instructions.latest(key, height, height)
-        return [] if whole is None or whole.row.is_open else made_from(whole.books, key, whole.row)
-
-    for height, changes, _ in instructions.selected_blocks(0, selection):
-        found.heights.add(height)
+    def add(height: int, changes: list[Change]) -> None:
         found.instructions.update(each.key for each in changes)
-        made.update(piece for each in changes if each.is_end for piece in made_at(each.key, height))
-    while made:
-        found.instructions.update(made)
-        changed = sorted(source.index.changes_of(InstructionRow.table, made, 1, source.selection.last))
-        found.heights.update(height for height, _ in changed)
-        made = {piece for height, key in changed for piece in made_at(key, height)}
+        found.ends[height].update(ends := [each for each in changes if each.is_end])
+        for whole in (instructions.at(each.key, height) for each in ends):
+            made.update(made_from(whole.books, whole.key, whole.row))
+
+    for height, changes, movements in instructions.selected_blocks(0, selection):
+        found.transactions[height] = trading_positions(movements)
+        add(height, changes)
+    while pieces := set(made):
+        made.clear()
+        found.instructions.update(pieces)
+        changed = source.index.changes_of(InstructionRow.table, pieces, 1, source.selection.last)
+        for height in sorted({height for height, _ in changed}):
+            add(height, [each for each in instructions.changes_at(height) if each.key in pieces])
     return found
 
 

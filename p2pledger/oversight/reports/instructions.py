@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain, groupby, starmap
+from itertools import batched, chain, groupby, starmap
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -166,12 +166,14 @@ class Instructions:
         """
         return self._blocks(range(after + 1, self._read.block.height + 1), newest_first)
 
-    def blocks_among(self, heights: Iterable[int], keys: Container[bytes]) -> Iterator[tuple[int, list[Change]]]:
-        """Like ``blocks`` for these heights, with only the changes of these instructions."""
-        for height in heights:
-            changes = [each for _, found in self._changes(height, height) for each in found if each.key in keys]
-            self._find_records({height: changes})
-            yield height, changes
+    def changes_at(self, height: int) -> list[Change]:
+        return [each for _, found in self._changes(height, height) for each in found]
+
+    def prefetched(self, blocks: Iterable[tuple[int, list[Change]]]) -> Iterator[tuple[int, list[Change]]]:
+        """Like ``blocks``, for a caller that knows the changes already."""
+        for window in batched(blocks, _MAX_NEWEST_BLOCKS, strict=False):
+            self._find_records(dict(window))
+            yield from window
 
     def _blocks(self, heights: range, newest_first: bool) -> Iterator[tuple[int, list[Change]]]:
         heights, size = heights[:: -1 if newest_first else 1], 1

@@ -109,7 +109,7 @@ def trades(
         ]
         read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
         if not venue:
-            found += pricing.of_transactions(past, height, _trading_transactions(movements))
+            found += pricing.of_transactions(past, height, trading_positions(movements))
         if movements is None or movements:
             found += pricing.of_books(past, height)
             found += () if venue else pricing.of_sales(past, height)
@@ -119,7 +119,7 @@ def trades(
                 yield trade
 
 
-def _trading_transactions(movements: Sequence[Any] | None) -> set[int] | None:
+def trading_positions(movements: Sequence[Any] | None) -> set[int] | None:
     """Return the positions of the transactions that may trade by these movements; None for all of their block.
 
     An offer that is taken may have been placed by any earlier one.

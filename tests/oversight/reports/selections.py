@@ -29,7 +29,7 @@ from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.runs import NEWEST
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed, keepers_of
-from p2pledger.oversight.reports import bulk_state, venues
+from p2pledger.oversight.reports import bulk_state, valued_exposure, venues
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.oversight.reports.fails import fails
 from p2pledger.oversight.reports.names import party_text
@@ -165,6 +165,7 @@ class Questions:
             found = list(answer(contexts[0]))
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(venues, "may_have_failed", lambda status: True)
+                patch.setattr(valued_exposure, "_FEW_PARTIES", -1)
                 patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
                 patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
                 self.require_equal(kind, found, list(answer(contexts[1])), name, after, last, *about)
@@ -184,6 +185,8 @@ class Questions:
             compare("tasks", lambda each: each.view("tasks", party).lines, party)
             compare("cash ladders", lambda each: ladder(each, party).lines, party)
             compare("due trades", lambda each: due(each, party).lines, party)
+        if read.books.row(Asset, CASH):
+            compare("flagged parties", lambda each: valued(each.read, party).members, party)
         whole = exposures(read)
         expected = [each for each in whole if each.asset.startswith(asset)]
         self.require_equal("exposures", exposures(read, asset=asset), expected, name, last, asset)
@@ -208,6 +211,10 @@ class Questions:
             counts["novations"] += NOVATED.encode() in (row or b"")
         statuses = [entry[5:7] for _, entry in index.status_events(1, index.height)]
         counts["late settlements"] += sum(old[:7] == "failing" and new == "settled" for old, new in statuses)
+
+
+def valued(read, party):
+    return valued_exposure.valued_exposure(read, exposures(read, party=party), CASH)
 
 
 def all_exceptions(context, party):
