@@ -22,7 +22,7 @@ import pyarrow.parquet
 
 from p2pledger.engine.ledger.tables import Party, Table
 from p2pledger.market.conditions.parties import SubAccount
-from p2pledger.market.features.settlement.fails.parts import Pieces
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.oversight.data.arrow import batch_of, schema_of
 from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.data.tables import POSITION, DataTable
