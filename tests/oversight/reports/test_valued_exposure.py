@@ -111,6 +111,8 @@ def test_debts_inside_a_group_are_apart():
     direct = [("B", "carol", 300), ("Sub (A)", "carol", 20), ("Sub (A)", "B", 1)]
     assert sums(valued(world, *lines, grouping="direct").lines) == direct
     assert sums(valued(world, *lines).lines)[0] == ("bob", "carol", 300)
+    assert [(each.party, each.flag) for each in valued(world, *lines).members] == [("carol", "lapsed")]
+    assert valued(world, lines[0]).members == ()
 
 
 def test_an_escrow_is_conditional_and_no_debt():
