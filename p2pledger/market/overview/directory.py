@@ -58,12 +58,12 @@ def page_of_parties(read: Reading, after: bytes, limit: int) -> tuple[list[tuple
     A page can be short or empty, since it ends after a fixed number of hidden investors.
     """
     pager = Pager(read, max_rows=max(_MAX_SCANNED_PARTIES, limit + 1))
-    scanned = pager.rows(_unfiltered(read).rows(Party, after=after or None))
+    scanned = pager.rows(unfiltered(read).rows(Party, after=after or None))
     found = list(islice(((key, party) for key, party in scanned if read.scope.lists(key)), limit + 1))
     return found[:limit], found[limit - 1][0] if len(found) > limit else pager.next
 
 
-def _unfiltered(read: Reading) -> Books:
+def unfiltered(read: Reading) -> Books:
     """Return the state for a caller that bounds its scan of the parties, and then applies ``Reader.lists``."""
     return read.books if read.scope.is_guest else Books(read.version)
 
@@ -71,12 +71,16 @@ def _unfiltered(read: Reading) -> Books:
 def nearest_party(read: Reading, fields: Fields) -> Directory:
     """Return the party that a mistyped name most probably means, if one is found."""
     text = fields.text("name", most=MAX_PARTY_NAME_BYTES)
-    found = candidate_parties(_unfiltered(read), text)
-    candidates = {name: account for name, account in found.items() if read.scope.lists(account)}
+    candidates = {party.name: (account, party) for account, party in similar_parties(read, text)}
     name = nearest_name(text, candidates)
-    if name is None or (party := read.books.row(Party, candidates[name])) is None:
-        return Directory((), b"")
-    return Directory((_party_line(candidates[name], party),), b"")
+    return Directory(() if name is None else (_party_line(*candidates[name]),), b"")
+
+
+def similar_parties(read: Reading, text: str) -> Iterator[tuple[bytes, Party]]:
+    """Yield the parties with which to compare an unknown name, as far as the reader may list them."""
+    for account in candidate_parties(unfiltered(read), text).values():
+        if read.scope.lists(account) and (party := read.books.row(Party, account)):
+            yield account, party
 
 
 def _party_line(account: bytes, party: Party) -> DirectoryLine:

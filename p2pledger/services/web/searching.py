@@ -6,10 +6,11 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from difflib import get_close_matches
-from itertools import islice
+from itertools import chain, islice, starmap
 from typing import Annotated, Final
 from unicodedata import normalize
 
+from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Asset, Party
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.orders import OrderRow
@@ -17,6 +18,7 @@ from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index.identifiers import past_identifiers
 from p2pledger.market.index.record_proofs import may_read_record
+from p2pledger.market.overview.directory import similar_parties, unfiltered
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
@@ -29,7 +31,7 @@ from p2pledger.services.web.resources import Resource, read
 _LIMIT: Final = 20
 """The maximum number of results."""
 _MAX_COMPARED: Final = 20_000
-"""The maximum number of names, and of references, that are compared for a suggestion."""
+"""The maximum number of instruments, markets and books, and of references, that are compared for a suggestion."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +76,7 @@ def _found(context: ReadContext, text: str) -> Iterator[Found]:
     for one in _named(context):
         if any(folded in _folded(word) for word in (one.title, one.detail.partition(";")[0])):
             yield one
+    yield from _parties(context, folded)
     if len(text.encode()) <= 35:
         for line in context.view("instruction_list", b"", b"", text, b"", _LIMIT).lines:
             yield _instruction(context, line.line)
@@ -154,7 +157,7 @@ def _instruction(context: ReadContext, line: InstructionLine, at: int = 0) -> Fo
 
 
 def _named(context: ReadContext) -> Iterator[Found]:
-    """Yield all objects that have a name."""
+    """Yield the instruments, markets and books."""
     for asset, row in context.read.books.rows(Asset):
         yield Found("instrument", asset_text(asset), asset_text(asset), row.name)
     for _, market in context.read.books.rows(MarketRow):
@@ -163,8 +166,18 @@ def _named(context: ReadContext) -> Iterator[Found]:
         yield Found(
             "book", key[1:33].hex(), book.symbol, f"; {context.called(book.venue)}, {asset_text(book.security)}"
         )
-    for account, party in context.read.books.rows(Party):
-        yield Found("party", account.hex(), party.name, f"{party.lei}; {', '.join(party.roles)}")
+
+
+def _parties(context: ReadContext, folded: str) -> Iterator[Found]:
+    """Yield the parties whose name or LEI contains a text. The reader's right is checked only for those."""
+    for account, stored in queries.rows(unfiltered(context.read).state, Party.table):
+        party = Party.decode(stored)
+        if (folded in _folded(party.name) or folded in party.lei.lower()) and context.scope.lists(account):
+            yield _party(account, party)
+
+
+def _party(account: bytes, party: Party) -> Found:
+    return Found("party", account.hex(), party.name, f"{party.lei}; {', '.join(party.roles)}")
 
 
 def _folded(text: str) -> str:
@@ -175,7 +188,7 @@ def _folded(text: str) -> str:
 def _near(context: ReadContext, text: str) -> Iterator[Found]:
     """Yield the nearest matches."""
     known: dict[str, Found] = {}
-    for one in islice(_named(context), _MAX_COMPARED):
+    for one in chain(islice(_named(context), _MAX_COMPARED), starmap(_party, similar_parties(context.read, text))):
         for word in (one.title, one.title.partition("@")[0], one.detail if one.kind == "instrument" else ""):
             known.setdefault(_folded(word), one)
     near = get_close_matches(_folded(text), known, n=5, cutoff=0.6)
