@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from heapq import merge
@@ -26,7 +26,17 @@ from p2pledger.market.history.packed import (
 )
 from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
 from p2pledger.market.index.queries import Queries
-from p2pledger.market.index.runs import END, NEWEST, Run, Runs, Selection, pages_of, selected, stream_number
+from p2pledger.market.index.runs import (
+    END,
+    FILTERED_BYTES,
+    NEWEST,
+    Run,
+    Runs,
+    Selection,
+    pages_of,
+    selected,
+    stream_number,
+)
 
 _SORTED_IN_MEMORY: Final = 100_000
 """The most records that are sorted in memory. More are sorted on disk."""
@@ -270,21 +280,23 @@ class PackedLayer:
 
 def _versions_beginning(run: Run, prefixes: Sequence[bytes]) -> Iterator[Version]:
     """Yield a run's versions of the keys that begin with these sorted prefixes of one length, page by page."""
-    at, start = 0, b""
+    if prefixes and len(prefixes[0]) >= FILTERED_BYTES:
+        prefixes = list(filter(run.may_have, prefixes))
+    at, number, until = 0, -1, b""
     while at < len(prefixes):
-        start = max(start, prefixes[at])
-        records, until = next(selected([run], Selection(start, END)))
-        end = bisect_left(prefixes, until, at)
+        number = number + 1 if prefixes[at] <= until else run.seek(prefixes[at], 0)
+        [(records, until)] = run.pages(number, 1)
+        end = bisect_right(prefixes, until, at)
         if end - at < _SPARSE_KEYS:
             for prefix in prefixes[at:end]:
-                if prefix in records:
-                    yield from core.read_records(core.merge_records([records], prefix, prefix + BEHIND_ALL, *_WHOLE))
+                if own := core.merge_records([records], prefix, prefix + BEHIND_ALL, *_WHOLE):
+                    yield from core.read_records(own)
         else:
             wanted, size = set(prefixes[at:end]), len(prefixes[at])
             yield from [each for each in core.read_records(records) if each[0][:size] in wanted]
         if until == END:
             return
-        at, start = end - until.startswith(prefixes[end - 1]), until  # That prefix continues on the next page.
+        at = end - until.startswith(prefixes[end - 1])  # That prefix continues on the next page.
 
 
 class _Journal:

@@ -39,7 +39,8 @@ PAGE_BITS: Final = 32
 """A page's rowid is its run's number shifted left by this many bits, plus its page number."""
 MAX_FILTERED_RECORDS: Final = 1 << 20
 """A run with more records is searched without a Bloom filter, so that a reader's memory does not follow the state."""
-_FILTERED_BYTES: Final = 32
+FILTERED_BYTES: Final = 32
+"""A Bloom filter knows this many bytes of each key."""
 _MEMORY_PAGE_BYTES: Final = 8_192
 _CACHED_PAGES: Final = 384
 _MAX_PAGES: Final = 8
@@ -184,7 +185,7 @@ def pages_of(run: Run) -> Iterator[bytes]:
 def selected(runs: Sequence[Run], selection: Selection) -> Iterator[Page]:
     """Yield the selected records of several runs in parts, each with the key at which the next part begins."""
     start, end, *others = selection
-    if len(start) >= _FILTERED_BYTES and start[:_FILTERED_BYTES] == end[:_FILTERED_BYTES]:
+    if len(start) >= FILTERED_BYTES and start[:FILTERED_BYTES] == end[:FILTERED_BYTES]:
         runs = [run for run in runs if run.may_have(start)]
     cursors = [_Cursor(run, selection) for run in runs]
     while start < end:

@@ -28,7 +28,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import cache, lru_cache
 from heapq import merge
-from itertools import takewhile
+from itertools import chain, takewhile
 from typing import Any, ClassVar, Final
 
 from p2pledger import core
@@ -215,31 +215,45 @@ def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> It
         after, limit = pages[-1][0], min(2 * limit, 64)
 
 
-def _entries_after(state: Readable, index: Index[Any], prefix: bytes, start: bytes) -> Iterator[bytes]:
-    """Yield the rest of each entry with a prefix, from ``start`` on."""
-    entries = stored_entries(state, index, prefix + start)
+def _rests(entries: Iterator[bytes], prefix: bytes) -> Iterator[bytes]:
     return (each[len(prefix) :] for each in takewhile(lambda each: each.startswith(prefix), entries))
 
 
-def _live_generations(state: Readable, index: Index[Any]) -> Iterator[bytes]:
-    following = 0 if index.generations else 256
-    while following < 256 and (entry := next(stored_entries(state, by_generation(index), bytes((following,))), b"")):
-        yield entry[:1]
-        following = entry[0] + 1
+def _entries_after(state: Readable, index: Index[Any], prefix: bytes, start: bytes) -> Iterator[bytes]:
+    """Yield the rest of each entry with a prefix, from ``start`` on."""
+    return _rests(stored_entries(state, index, prefix + start), prefix)
+
+
+def _live_generations(state: Readable, pages: Index[Any], start: bytes) -> Iterator[tuple[bytes, Iterator[bytes]]]:
+    """Yield each generation that has an entry from ``start`` on, with the stored entries from that one on.
+
+    The seek that finds a generation is thus also the first seek in it.
+    """
+    number = 0
+    while number < 256:
+        entries = stored_entries(state, pages, bytes((number,)) + start)
+        if not (first := next(entries, b"")):
+            return
+        if first[1:] < start:
+            number = first[0]
+        else:
+            yield first[:1], chain((first,), entries)
+            number = first[0] + 1
 
 
 def listed_parts(state: Readable, index: Index[Any], subjects: Collection[bytes], start: bytes) -> Iterator[bytes]:
     """Yield the truncated row keys that an index lists under any of ``subjects``, from ``start`` on, in order."""
     wanted = {subject[:SUBJECT_BYTES] for subject in subjects}
     streams: list[Iterable[bytes]] = [_entries_after(state, index, subject, start) for subject in wanted]
-    for generation in _live_generations(state, index) if wanted else ():
-        pages = by_generation(index)
-        if len(wanted) <= _MAX_SEEKS:
-            streams += [_entries_after(state, pages, generation + subject, start) for subject in wanted]
-        else:
-            entries = _entries_after(state, pages, generation, b"")
-            parts = [each[SUBJECT_BYTES:] for each in entries if each[:SUBJECT_BYTES] in wanted]
-            streams.append(sorted(part for part in parts if part >= start))
+    if wanted and index.generations:
+        pages, (first, *others) = by_generation(index), sorted(wanted)
+        for generation, entries in _live_generations(state, pages, first + start):
+            if len(wanted) <= _MAX_SEEKS:
+                streams.append(_rests(entries, generation + first))
+                streams += [_entries_after(state, pages, generation + subject, start) for subject in others]
+            else:
+                parts = [each[SUBJECT_BYTES:] for each in _rests(entries, generation) if each[:SUBJECT_BYTES] in wanted]
+                streams.append(sorted(part for part in parts if part >= start))
     return iter(streams[0]) if len(streams) == 1 else merge(*streams)
 
 

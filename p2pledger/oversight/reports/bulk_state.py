@@ -43,6 +43,8 @@ _MIN_BATCH: Final = 8
 _MAX_ANNOUNCED: Final = 65_536
 """With this many announced instructions, of up to about 2 KB each, the next batch replaces them."""
 _READS_PER_PAGE: Final = 12
+_BYTES_PER_READ: Final = 3_072
+"""A single read costs about as much as loading this many bytes. So pages of large rows are loaded more rarely."""
 _GROUP_PAGE_ROWS: Final = 512
 _MAX_GROUPED_BYTES: Final = 32 * 2**20
 _END: Final = 2 * BEHIND_ALL
@@ -63,6 +65,8 @@ class _Group:
         self.keys: list[bytes] = []
         self.end = b""
         self.single_reads = 0
+        """Those since the last page was loaded, which had ``page_bytes``."""
+        self.page_bytes = 0
 
     def scan(self, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
         first = bisect_left(self.keys, prefix if after is None else max(prefix, after + b"\0"))
@@ -71,7 +75,7 @@ class _Group:
 
 
 class _Batch:
-    """Sorted prefixes of one length, and by table and prefix the rows that begin with them."""
+    """Sorted prefixes of one length, and their instructions by prefix. Other tables' rows are by identifier."""
 
     def __init__(self, prefixes: Sequence[bytes]) -> None:
         self.prefixes = prefixes
@@ -166,27 +170,35 @@ class BulkState:
             if (batch := self._batches.get(prefix := start[:size])) is not None:
                 if table not in batch.rows:
                     self._fetch_batch(batch, table)
-                return batch.rows[table][prefix]
+                return batch.rows[table].get(prefix if table == _INSTRUCTIONS else start[:32])
         return None
 
     def _fetch_batch(self, batch: _Batch, table: int) -> None:
-        found, size = self._index.rows_beginning(table, batch.prefixes, self._height), len(batch.prefixes[0])
-        rows = batch.rows[table] = {prefix: {} for prefix in batch.prefixes}
+        prefixes = batch.prefixes
+        if table != _INSTRUCTIONS:  # With whole identifiers, the index's filters spare most pages.
+            if _INSTRUCTIONS not in batch.rows:
+                self._fetch_batch(batch, _INSTRUCTIONS)
+            prefixes = [key for rows in batch.rows[_INSTRUCTIONS].values() for key in rows]
+        found = self._index.rows_beginning(table, prefixes, self._height)
+        rows = batch.rows[table] = {prefix: {} for prefix in prefixes}
         for key, row in found:
-            rows[key[:size]][key] = row
+            rows[key[: len(prefixes[0])]][key] = row
         if table == _INSTRUCTIONS:  # Most readers of a matched pair need its other half too.
             decoded = (InstructionRow.decode(row) for _, row in found)
             self._announce(sorted({each.pair for each in decoded if each.pair and each.is_principal}))
 
     def _count_read(self, group: _Group, table: int, prefix: bytes) -> None:
         group.single_reads += 1
-        if group.single_reads % _READS_PER_PAGE or self._grouped_bytes > _MAX_GROUPED_BYTES:
+        if group.single_reads < max(_READS_PER_PAGE, group.page_bytes // _BYTES_PER_READ):
+            return
+        if self._grouped_bytes > _MAX_GROUPED_BYTES:
             return
         page = self._past.scan(table, prefix, group.keys[-1] if group.keys else None, _GROUP_PAGE_ROWS)
         group.rows.update(page)
         group.keys += [key for key, _ in page]
         group.end = page[-1][0] + b"\0" if len(page) == _GROUP_PAGE_ROWS else _END
-        self._grouped_bytes += sum([len(key) + len(row) for key, row in page])
+        group.single_reads, group.page_bytes = 0, sum([len(key) + len(row) for key, row in page])
+        self._grouped_bytes += group.page_bytes
 
 
 @cache
