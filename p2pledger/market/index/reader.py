@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing
 from heapq import merge
-from itertools import chain, groupby, islice
+from itertools import chain, groupby, islice, repeat
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
@@ -240,6 +240,12 @@ class IndexReader:
             if (limit := limit - len(entries)) <= 0:
                 break
         yield from self._in_blocks(found, height, skip)
+
+    def entry_heights(self, account: bytes, first: int) -> Iterator[int]:
+        """Yield the height of each of an account's own entries from a height on, without decoding them."""
+        for layer, *heights in self._between(max(first, self.base), self.height):
+            for listed in layer.entries(account, *heights, explained=False):
+                yield from repeat(listed.height, listed.size)
 
     def executions(self, stream: bytes, height: int, skip: int, limit: int) -> Iterator[BlockEntries]:
         """Yield up to ``limit`` entries of a stream from a height on, after the first ``skip`` of that block."""

@@ -2,6 +2,7 @@
 
     list       has the open principal instructions that          key after the list's byte
     hindered   wait for more than their settlement time          that of their scheduled task: the most urgent is first
+               or are on hold, or are asked to be cancelled
     failed     have failed, even if they are locked meanwhile    their identifier
 
 The lists are rows of the key space UNSETTLED, so each height has its own. They follow from the rows of INSTRUCTIONS,
@@ -28,7 +29,8 @@ IN_TIME: Final = ("", "FUTU", "CYCL")
 _HINDERED: Final = b"\0"
 _FAILED: Final = b"\1"
 _DECIDING: Final = "processing", "matched", "settlement", "reason", "participants", "affirmed", "is_principal"
-_STANDING: Final = itemgetter(*itemgetter(*_DECIDING)(POSITIONS))
+_REQUESTS: Final = "holds", "cancels"
+_STANDING: Final = itemgetter(*itemgetter(*_DECIDING, *_REQUESTS)(POSITIONS))
 _LOCKED, _DUE_MS, _DUE_KIND = itemgetter("irrevocable", "due_ms", "due_kind")(POSITIONS)
 _MAX_STANDINGS: Final = 4_096
 
@@ -122,7 +124,9 @@ class UnsettledLists:
             self._verdicts.clear()
         row = InstructionRow.decode(stored)
         is_open = row.is_open and row.is_principal
-        is_hindered = is_failing(row) or not row.is_agreed or row.reason not in IN_TIME
+        is_hindered = (
+            is_failing(row) or not row.is_agreed or row.reason not in IN_TIME or bool(row.holds or row.cancels)
+        )
         verdict = self._verdicts[standing] = is_open, is_open and is_hindered, is_failing(row)
         return verdict
 

@@ -25,6 +25,7 @@ from p2pledger.market.features.settlement.views.affirming import unbooked_key
 from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line
 from p2pledger.market.features.settlement.views.reasons import MEANINGS, Standing
+from p2pledger.market.features.settlement.views.selection import hindered_instructions
 from p2pledger.market.features.settlement.views.sides import rejected_sides
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
@@ -39,6 +40,8 @@ from p2pledger.primitives.responses.labels import differences_text, labelled_dif
 from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTrades, OwnReferences, TradeAction
 
 _MAX_SCANNED: Final = 2_000
+_HINDERED_QUEUES: Final = ("breaks", "affirm", "unmatched", "fails", "held", "cancellations")
+"""These queues have only hindered trades."""
 _REQUESTS: Final = Memo[dict[bytes, set[bytes]]]()
 
 
@@ -55,7 +58,11 @@ def open_trades(read: Reading, fields: Fields) -> OpenTrades:
 
     def lines() -> Iterator[OpenTrade]:
         rejected = ((key, row) for key, row, _ in rejected_sides(read.books, accounts, after))
-        for key, row in pager.rows(merge(read.indexed(OPEN_INSTRUCTIONS, accounts, after), rejected)):
+        if only in _HINDERED_QUEUES:
+            rows = hindered_instructions(read, accounts, after)
+        else:
+            rows = read.indexed(OPEN_INSTRUCTIONS, accounts, after)
+        for key, row in pager.rows(merge(rows, rejected)):
             if trade := queue.trade(key, row) if row.is_open else queue.rejected_side(key, row):
                 principals[trade.line.id] = key
                 yield trade

@@ -159,4 +159,6 @@ def response_of(read: Reading, name: str, arguments: tuple[Value, ...]) -> Any:
     count, respond = VIEWS[name]
     fields = Fields(arguments, what=f"view {name}", count=count)
     state = budget.Budgeted(read.version, name, budget.MAX_ROWS)
-    return respond(Reading(state, read.block, read.reader, read.scope), fields)
+    budgeted = Reading(state, read.block, read.reader, read.scope)
+    budgeted.hindered_tasks = read.hindered_tasks
+    return respond(budgeted, fields)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from heapq import merge
-from itertools import groupby, islice
+from itertools import groupby, islice, takewhile
 from typing import Any, Final
 
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
-from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.custody import is_supervisor
 from p2pledger.market.conditions.parties import (
     accounts_of,
@@ -38,8 +38,10 @@ _MAX_OPERATIONS: Final = 256
 """The limit on operations in one query."""
 _MAX_OPERATION_BYTES: Final = 65_536
 """The maximum size, in bytes, of one operation in a query."""
+_TASKS_AT_ONCE: Final = 256
+_AFTER_TASKS: Final = b"\xff" * (Table.DUE.key_width + 1)
 _FIRST_READ_AHEAD: Final = 32
-_MAX_READ_AHEAD: Final = 8_192
+_MAX_READ_AHEAD: Final = 16_384
 
 
 class NoView(NoAnswer):
@@ -57,12 +59,11 @@ def read_ahead_of(state: Readable) -> ReadAhead | None:
     return getattr(state, "read_ahead", None)
 
 
-def _announced(state: Readable, table: int, prefixes: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the prefixes, having announced them to the state in growing batches. The caller may stop early."""
+def _announced(state: Readable, table: int, prefixes: Iterator[bytes], size: int) -> Iterator[bytes]:
+    """Yield the prefixes, having announced them to the state in batches that grow from this size."""
     if (read_ahead := read_ahead_of(state)) is None:
         yield from prefixes
         return
-    size = _FIRST_READ_AHEAD
     while batch := list(islice(prefixes, size)):
         read_ahead(table, batch)
         yield from batch
@@ -83,6 +84,10 @@ class Reading:
         """
         self.securities: frozenset[bytes] = frozenset()
         """Likewise the securities to which it is limited."""
+        self.last_day: int | None = None
+        """The last day of a cash ladder. A feature may skip the cash flows of later days."""
+        self.hindered_tasks: Callable[[bytes], Iterator[bytes] | None] = lambda after: None
+        """Returns the task keys of the hindered trades after a key; None unless a history index lists them."""
         self._decimals: dict[bytes, int] = {}
         self._queue: list[bytes] | None = None
 
@@ -147,14 +152,28 @@ class Reading:
         return progress is not None and progress.cursor == COMPLETE
 
     def indexed[RowT: Row](
-        self, index: Index[RowT], subjects: Collection[bytes] | None, after: bytes = b""
+        self,
+        index: Index[RowT],
+        subjects: Collection[bytes] | None,
+        after: bytes = b"",
+        *,
+        among: Collection[bytes] | None = None,
+        is_read_whole: bool = False,
     ) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) for the rows that an index lists under any of ``subjects``, in key order after ``after``.
 
         With ``subjects`` None, any subject matches. While the indexes are incomplete, this scans the table.
+        A caller that has chosen some of the ``listed_parts`` gives them as ``among``. If it will not stop early,
+        ``is_read_whole`` lets the state fetch those rows in fewer passes.
         """
         rows: Iterable[tuple[bytes, RowT]]
-        if self.has_indexes:
+        if among is not None:
+            start = after[len(index.row_prefix) :][: index.width]
+            parts = sorted(part for part in among if part >= start)
+            rows = self._rows_of(
+                index, index.row, parts, after, _MAX_READ_AHEAD if is_read_whole else _FIRST_READ_AHEAD
+            )
+        elif self.has_indexes:
             rows = self.candidates(index, index.row, subjects, after)
         else:
             rows = self.books.rows(index.row, index.row_prefix, after or None)
@@ -176,8 +195,13 @@ class Reading:
             parts = sorted(all_parts(self.version, index))
         else:
             parts = listed_parts(self.version, index, subjects, start)
+        yield from self._rows_of(index, kind, parts, after, _FIRST_READ_AHEAD)
+
+    def _rows_of[RowT: Row](
+        self, index: Index[Any], kind: type[RowT], parts: Iterable[bytes], after: bytes, first_batch: int
+    ) -> Iterator[tuple[bytes, RowT]]:
         prefixes = (index.row_prefix + part for part, _ in groupby(parts))
-        for prefix in _announced(self.version, kind.table, prefixes):
+        for prefix in _announced(self.version, kind.table, prefixes, first_batch):
             for key, data in queries.rows(self.version, kind.table, prefix, after or None):
                 yield key, decode_row(kind, data)
 
@@ -200,16 +224,30 @@ class Reading:
     def scheduled(self, *kinds: DueKind) -> list[DueItem]:
         """Return the queued, postponed and parked tasks of these kinds, the earliest first, of all parties."""
         if self._queue is None:
-            parked = [key[1 : 1 + Table.DUE.key_width] for key, _ in self.books.rows(Parked)]
-            self._queue = sorted([*parked, *self.task_keys()])
+            self._queue = list(self.task_keys())
         wanted = frozenset(kinds)
         return [DueItem.of(key) for key in self._queue if key[8] in wanted]
 
-    def task_keys(self, after: bytes = b"") -> Iterator[bytes]:
-        """Yield the keys of all queued and postponed tasks, in order, after the key ``after``."""
-        postponed = self.books.rows(Postponed, after=Postponed.key(after) if after else None)
-        queued = queries.rows(self.version, Table.DUE, after=after or None)
-        return merge((key for key, _ in queued), (key[1 : 1 + Table.DUE.key_width] for key, _ in postponed))
+    def task_keys(
+        self, after: bytes = b"", kinds: Collection[DueKind] = frozenset(DueKind), before_ms: int | None = None
+    ) -> Iterator[bytes]:
+        """Yield the keys of the queued, postponed and parked tasks of these kinds, in order after the key ``after``."""
+        end = _AFTER_TASKS if before_ms is None else before_ms.to_bytes(8)
+
+        def queued() -> Iterator[bytes]:
+            last = after or None
+            while page := self.version.scan(Table.DUE, b"", last, _TASKS_AT_ONCE):
+                yield from [key for key, _ in page if key[8] in kinds]
+                if len(page) < _TASKS_AT_ONCE or page[-1][0] >= end:
+                    return
+                if (last := page[-1][0])[8] not in kinds:  # Very many tasks share a time, such as a cut-off.
+                    last = last[:9].ljust(len(last), b"\xff")
+
+        def waiting(kind: type[PartRow]) -> Iterator[bytes]:
+            rows = self.books.rows(kind, after=kind.key(after) if after else None)
+            return (key[1 : 1 + Table.DUE.key_width] for key, _ in rows if key[1 + 8] in kinds)
+
+        return takewhile(lambda key: key < end, merge(queued(), waiting(Postponed), waiting(Parked)))
 
     def require_account(self, account: bytes) -> None:
         if self.books.account(account) is None:

@@ -30,7 +30,7 @@ from p2pledger.market.features.obligations.views import owed_by, owed_to
 from p2pledger.market.features.payments.indexes import WAITING_PAYMENTS
 from p2pledger.market.features.recovery.indexes import GUARDIANS_CHANGES, PENDING_RECOVERIES
 from p2pledger.market.features.repo.indexes import LATE_REPOS, REPO_DEBTS, WAITING_AGREEMENTS
-from p2pledger.market.features.settlement.indexes import UNPAID_PENALTIES
+from p2pledger.market.features.settlement.indexes import QUEUED, UNPAID_PENALTIES
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
@@ -40,6 +40,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.selection import hindered_task_keys
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.unsettled import IN_TIME
 from p2pledger.primitives.deferred import dataclass
@@ -48,7 +49,6 @@ from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.schemas import within
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.services.web.instructions import QUEUED, open_tasks
 from p2pledger.services.web.network import validators
 from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Limit, Resource, read
@@ -189,7 +189,7 @@ def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool
     a list of hindered trades, so they are decoded only if their bytes match ``_HINDRANCES``.
     """
     read = context.read
-    keys = open_tasks(context, own or (), only_hindered=True) if own is None or own else ()
+    keys = hindered_task_keys(read, own or ()) if own is None or own else ()
     tasks = ((key[8], key[9:]) for key in keys)
 
     def candidates() -> Iterator[bytes]:

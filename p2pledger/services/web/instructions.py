@@ -10,11 +10,11 @@ from typing import Annotated, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import customer_of, holder_of
-from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, queued_instructions
+from p2pledger.market.features.settlement.indexes import QUEUED
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
-from p2pledger.market.holdings.due import DueItem, DueKind, due_key
-from p2pledger.market.index.unsettled import IN_TIME, hindered_tasks
-from p2pledger.market.reading.indexes import listed_parts
+from p2pledger.market.features.settlement.views.selection import hindered_task_keys, open_task_keys
+from p2pledger.market.holdings.due import DueItem
+from p2pledger.market.index.unsettled import IN_TIME
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.matching import NO_PLACE, PlaceOfTrade, TradeBreaks
@@ -29,7 +29,6 @@ from p2pledger.services.web.votes import Step, steps_of
 MaybeAccount = Annotated[Account, OPTIONAL]
 Word = Annotated[str, within(0, 35)]
 AfterDue = Annotated[bytes, within(0, 41)]
-QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY, DueKind.UNMATCHED_TIMEOUT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,24 +75,6 @@ def instructions(
         after = page.next
 
 
-def open_tasks(
-    context: ReadContext, accounts: Collection[bytes], after: bytes = b"", *, only_hindered: bool
-) -> Iterator[bytes]:
-    """Return the keys of scheduled tasks after ``after``, in order, among which are those of the open trades.
-
-    The trades are those of the ``accounts``, or else everybody's. Settled instructions do not slow the search down.
-    """
-    read = context.read
-    hindered = hindered_tasks(context.past.index, context.height, after) if only_hindered else None
-    if not (accounts and read.has_indexes):
-        return read.task_keys(after) if hindered is None else hindered
-    if hindered is not None:
-        own = set(listed_parts(read.version, OPEN_INSTRUCTIONS, accounts, b""))
-        return (key for key in hindered if key[-32:][: OPEN_INSTRUCTIONS.width] in own)
-    keys = (due_key(each.time_ms, each.kind, each.reference) for each in queued_instructions(read, accounts))
-    return (key for key in keys if key > after)
-
-
 def _open_trades(
     context: ReadContext, accounts: Collection[bytes], keys: Iterable[bytes]
 ) -> Iterator[tuple[bytes, InstructionReasons]]:
@@ -123,7 +104,8 @@ def _queue(context: ReadContext, party: bytes, after: bytes, limit: int, *, is_s
     accounts = context.read.with_managed(context.read.accounts(party) if party else ())
 
     def lines() -> Iterator[tuple[bytes, ReasonLine]]:
-        for key, found in _open_trades(context, accounts, open_tasks(context, accounts, after, only_hindered=is_stuck)):
+        keys = (hindered_task_keys if is_stuck else open_task_keys)(context.read, accounts, after)
+        for key, found in _open_trades(context, accounts, keys):
             line = found.told.line
             code = next((side.code for side in found.sides if side.account in accounts), line.code)
             if (line.settlement == "failing" or code not in IN_TIME) is is_stuck:

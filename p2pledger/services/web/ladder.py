@@ -69,7 +69,8 @@ class Ladders:
 def ladder(context: ReadContext, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
     """The cash ladder of a party for the given number of days."""
     accounts = set(context.read.accounts_for("the cash ladder of", who))
-    calendar = calendar_of(context.read.version)
+    today = calendar_of(context.read.version).day_of(context.time_ms)
+    context.read.last_day = today + days
     flows: list[CashFlow] = []
     left_out: dict[str, list[bytes]] = {"contract": [], "bond": []}
     for feature in FEATURES:
@@ -85,7 +86,6 @@ def ladder(context: ReadContext, who: Account, days: Annotated[int, within(1, 36
         opening[held.asset] += sum(
             one.amount for one in held.buckets if one.bucket == "free" or one.what in ("instruction", "earmark")
         )
-    today = calendar.day_of(context.time_ms)
     by_asset: defaultdict[bytes, list[CashFlow]] = defaultdict(list)
     for flow in sorted(flows, key=lambda flow: flow.day):
         if flow.amount and flow.day <= today + days:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from difflib import get_close_matches
+from functools import partial
 from math import inf
 from typing import Any, Final
 
@@ -23,9 +24,11 @@ from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.retention.views import explained
 from p2pledger.market.index.past import Past
+from p2pledger.market.index.unsettled import hindered_tasks
 from p2pledger.market.overview.directory import label_lines
 from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.rule import BlockContext
 from p2pledger.oversight.reports.bulk_state import BulkState
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.chain.blocks import Block
@@ -103,8 +106,13 @@ class ReadContext:
 
     def reading(self, height: int) -> Reading:
         """Return a ``Reading`` of the state at another height, for the same reader and deadline."""
-        state = _Limited(BulkState(self.past.index, height), self._until_s)
-        return Reading(state, self.past.block_context(height), self.scope.key, self.scope)
+        return self._reading(self.past.block_context(height), self._until_s)
+
+    def _reading(self, block: BlockContext, until_s: float, max_rows: float = inf) -> Reading:
+        state = _Limited(BulkState(self.past.index, block.height), until_s, max_rows)
+        read = Reading(state, block, self.scope.key, self.scope)
+        read.hindered_tasks = partial(hindered_tasks, self.past.index, block.height)
+        return read
 
     def at(self, height: int) -> ReadContext:
         """Return this context at another height. Names stay those of the request's height."""
@@ -116,8 +124,7 @@ class ReadContext:
     def limited(self, max_rows: int) -> ReadContext:
         """Return this context with a row budget. Reading raises ``TooLong`` once that is spent, or ``is_late``."""
         other = copy(self)
-        state = _Limited(BulkState(self.past.index, self.height), self._until_s - ANSWER_S / 2, max_rows)
-        other.read = Reading(state, self.read.block, self.scope.key, self.scope)
+        other.read = self._reading(self.read.block, self._until_s - ANSWER_S / 2, max_rows)
         return other
 
     def own_accounts(self) -> tuple[set[bytes] | None, bool]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from heapq import merge
 from itertools import islice
 from typing import Annotated, Final
 
@@ -12,6 +13,7 @@ import trio
 
 from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, Balance, Line, account_statement
+from p2pledger.market.index.runs import NEWEST
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
@@ -30,6 +32,7 @@ class StatementAnswer:
 
     ``adds_up``: the lines lead from each opening balance to its closing balance. ``obligations``: the debts that
     were open at the close. ``labels``: the names of the securities, and of the counterparties that are no parties.
+    ``next``: the rest of the period, if this page covers only a part of it. Its balances are then those of the part.
     """
 
     adds_up: bool
@@ -37,6 +40,7 @@ class StatementAnswer:
     lines: tuple[Line, ...]
     obligations: tuple[ObligationLine, ...] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
+    next: int = 0
 
 
 async def statement(
@@ -45,8 +49,14 @@ async def statement(
     first: Annotated[str, within(1, 20)],
     last: Annotated[str, within(0, 20)] = "",
     asset: Annotated[AssetName, OPTIONAL] = b"",
+    after: Annotated[int, within(0, 2**62)] = 0,
+    limit: Annotated[int, within(0, 1_000)] = 0,
 ) -> StatementAnswer:
-    """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
+    """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now.
+
+    With ``limit``, it comes in pages. Each is the statement of some whole blocks, and ends once the party has had that
+    many events.
+    """
 
     def readable(context: ReadContext) -> frozenset[bytes]:
         """Return the party's accounts that the reader may see. The node's own key sees them all."""
@@ -58,10 +68,20 @@ async def statement(
     def shows(*accounts: bytes) -> bool:
         return not allowed.isdisjoint(accounts)
 
+    following = 0
+
+    async def choose_part(opening: int, closing: int) -> tuple[int, int]:
+        nonlocal following
+        start = min(max(opening, after), closing)
+        end = await errand.read_state(partial(_end_of_page, allowed, start, limit)) if limit else closing
+        following = end if end < closing else 0
+        return start, min(end, closing)
+
     allowed = await errand.read_state(readable)
     client = await errand.desk.client()
     with trio.move_on_after(ANSWER_S):
-        making = account_statement(client, who, first, last, asset=asset_text(asset) if asset else "")
+        name, chooser = asset_text(asset) if asset else "", choose_part if after or limit else None
+        making = account_statement(client, who, first, last, asset=name, choose_part=chooser)
         async with errand.desk.long_work, making as made:
             owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
             if pooled := {each.account for each in made.balances if each.bucket == SHARE_BUCKET}:
@@ -74,9 +94,17 @@ async def statement(
                 balances = await errand.read_state(partial(_hide_customers_freezes, balances))
             if len(lines) + len(owed) <= MAX_LINES:
                 labels = await errand.read_state(partial(_labels, balances, lines))
-                return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed, labels)
-    hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
+                adds_up = all(each.is_reconciled for each in balances)
+                return StatementAnswer(adds_up, balances, lines, owed, labels, following)
+    hint = "Give a limit, or ask for fewer days or one asset. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MAX_LINES:,} lines, or takes too long", hint=hint)
+
+
+def _end_of_page(accounts: frozenset[bytes], after: int, limit: int, context: ReadContext) -> int:
+    """Return the height of the accounts' last event on a page that begins after a height; ``NEWEST`` if none follow."""
+    heights = (context.past.index.entry_heights(account, after + 1) for account in accounts)
+    first = list(islice(merge(*heights), limit + 1))
+    return first[limit - 1] if len(first) > limit else NEWEST
 
 
 def _labels(balances: tuple[Balance, ...], lines: tuple[Line, ...], context: ReadContext) -> dict[str, str]:

@@ -24,10 +24,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions.claims import Claim, topic_key
 from p2pledger.market.conditions.parties import SubAccount, sub_accounts_of
+from p2pledger.market.features.corporate_actions import forecast
+from p2pledger.market.features.settlement.views import selection
+from p2pledger.market.features.settlement.views.reports import matched_legs
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.runs import NEWEST
 from p2pledger.market.index.store import Index
+from p2pledger.market.reading import access
 from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed, keepers_of
 from p2pledger.oversight.reports import bulk_state, valued_exposure, venues
 from p2pledger.oversight.reports.exposure import exposures
@@ -44,6 +48,7 @@ from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.responses.matching import NOVATED
+from p2pledger.primitives.responses.open_trades import QUEUES
 from p2pledger.services.web.attention import attention
 from p2pledger.services.web.instructions import due, exceptions
 from p2pledger.services.web.ladder import ladder
@@ -166,6 +171,9 @@ class Questions:
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(venues, "may_have_failed", lambda status: True)
                 patch.setattr(valued_exposure, "_FEW_PARTIES", -1)
+                patch.setattr(selection, "_MIN_FILTERED", sys.maxsize)
+                patch.setattr(access, "_TASKS_AT_ONCE", 10**6)
+                patch.setattr(forecast, "matched_legs", all_matched_legs)
                 patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
                 patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
                 self.require_equal(kind, found, list(answer(contexts[1])), name, after, last, *about)
@@ -177,16 +185,17 @@ class Questions:
         compare("fails", lambda each: fails(each.past, each.read, after if after % 3 != 1 else None))
         compare("venues", lambda each: venues.venue_times(each.past, each.read, after))
         for who in b"", party:
-            compare("exceptions", lambda each, who=who: all_exceptions(each, who), who)
+            compare("exceptions", lambda each, who=who: all_pages(exceptions, each, who), who)
         for kind in "failing_instruction", "blocked_instruction":
             compare("attention", lambda each, kind=kind: attention(each, kind, 1_000).lines, kind)
         compare("exposures", lambda each: exposures(each.read))
         if read.scope.may_read(party) and read.books.account(party):
-            compare("tasks", lambda each: each.view("tasks", party).lines, party)
-            compare("cash ladders", lambda each: ladder(each, party).lines, party)
-            compare("due trades", lambda each: due(each, party).lines, party)
+            compare_desk(compare, party, draw)
         if read.books.row(Asset, CASH):
             compare("flagged parties", lambda each: valued(each.read, party).members, party)
+        people = [account(each) for each in PEOPLE if read.scope.may_read(account(each))]
+        if people:
+            compare_desk(compare, draw.choice(people), draw)
         whole = exposures(read)
         expected = [each for each in whole if each.asset.startswith(asset)]
         self.require_equal("exposures", exposures(read, asset=asset), expected, name, last, asset)
@@ -217,11 +226,29 @@ def valued(read, party):
     return valued_exposure.valued_exposure(read, exposures(read, party=party), CASH)
 
 
-def all_exceptions(context, party):
-    page = exceptions(context, party, limit=3)
+def compare_desk(compare, party, draw):
+    days = draw.choice((1, 2, 5, 90))
+    compare("tasks", lambda each: each.view("tasks", party).lines, party)
+    compare("cash ladders", lambda each: [ladder(each, party, days)], party, days)
+    compare("due trades", lambda each: all_pages(due, each, party), party)
+    compare("breaks", lambda each: each.view("trade_breaks", party, b"").lines, party)
+    for queue in QUEUES:
+
+        def trades_in(context, who, after, limit, queue=queue):
+            return context.view("open_trades", who, queue, after, limit)
+
+        compare(f"trades in the queue {queue}", lambda each, ask=trades_in: all_pages(ask, each, party), party)
+
+
+def all_matched_legs(read, accounts, assets):
+    return matched_legs(read, accounts, {asset for asset, _ in read.books.rows(Asset)})
+
+
+def all_pages(ask, context, party):
+    page = ask(context, party, b"", 3)
     yield from page.lines
     while page.next:
-        page = exceptions(context, party, page.next, limit=3)
+        page = ask(context, party, page.next, 3)
         yield from page.lines
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.directory.config import load_config
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index import packed_layer
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.queries import Queries
@@ -45,11 +46,19 @@ QUESTIONS = {
     "the page of reports": lambda context: quick_reports(context),
     "a party's trail": lambda context: trail_of(context, "dave"),
     "a firm's decisions": lambda context: [decisions.decisions(context, ALICE)],
+    "a party's due trades": lambda context: instructions.due(context, DAVE).lines,
 }
+FIRM_QUESTIONS = {
+    "another party's tasks": lambda context: context.view("tasks", DAVE).lines,
+    "first due trade": lambda context: instructions.due(context, ALICE, limit=1).lines,
+    "cash ladder of a week": lambda context: ladder.ladder(context, ALICE, 7).lines,
+    "breaks": lambda context: [instructions.trade_breaks(context, ALICE)],
+    "queue of fails": lambda context: [context.view("open_trades", ALICE, "fails", b"", 100)],
+}
+"""These read index entries and task keys of Alice's other open trades, but not their rows."""
 BULK_QUESTIONS = {
     "a firm's tasks": lambda context: [context.view("tasks", ALICE)],
     "a firm's cash ladder": lambda context: ladder.ladder(context, ALICE).lines,
-    "a firm's due trades": lambda context: instructions.due(context, ALICE, limit=1).lines,
     "the market's exposure": lambda context: reports.exposure_report(context).lines,
 }
 """These read all of Alice's open trades."""
@@ -126,9 +135,10 @@ def costs_in(directory, blocks_of_others):
         count(packed_layer.PackedLayer, "rows_beginning", "rows", len)
         count(packed_layer, "decode_events", "events", len)
         count(packed_layer, "status_events_in", "events", len)
+        count(InstructionRow, "decode", "trade rows")
         count(core, "scan_batch", "batches")
         count(Queries, "rows", "round trips")
-        for name, ask in (QUESTIONS | BULK_QUESTIONS).items():
+        for name, ask in (QUESTIONS | FIRM_QUESTIONS | BULK_QUESTIONS).items():
             past = Past(node.genesis, NODE_KEY.public_key, node.finals, node.index)
             context = ReadContext(past, node.height, until_s=inf, config=load_config(directory))
             counts.clear()
@@ -150,10 +160,19 @@ def test_ten_times_the_trades_of_others_cost_nothing(costs, question):
     assert many["round trips"] <= 2 * few["round trips"] + 30, "a row is sought in a few more sorted runs"
 
 
+@pytest.mark.parametrize("question", FIRM_QUESTIONS)
+def test_a_firms_other_open_trades_are_not_read(costs, question):
+    (lines, few), (lines_beside_many, many) = (each[question] for each in costs)
+    assert lines == lines_beside_many > 0
+    assert many["trade rows"] == few["trade rows"]
+    assert many["round trips"] <= 2 * few["round trips"] + 30
+
+
 @pytest.mark.parametrize("question", BULK_QUESTIONS)
 def test_open_trades_share_their_round_trips(costs, question):
     (_, few), (lines, many) = (each[question] for each in costs)
     further_trades = 18 * 20
     assert lines > 0
     assert many["rows"] > few["rows"] + further_trades
+    assert many["trade rows"] >= few["trade rows"] + further_trades
     assert many["round trips"] < few["round trips"] + further_trades

@@ -2,6 +2,7 @@
 
 from datetime import date
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any
 from urllib.parse import quote
 
@@ -82,6 +83,26 @@ def test_concentration_is_that_of_the_whole_register(explorer: Web) -> None:
 def test_a_statement_adds_up(explorer: Web) -> None:
     found = explorer.get(f"parties/broker-1/statement?first=2020-01-01&asset={CASH}")
     assert (found["adds_up"], found["lines"][-1]["balance"]) == (True, "10201255.00")
+
+
+@pytest.mark.parametrize("limit", [1, 7])
+def test_the_pages_of_a_statement_join_to_the_whole(explorer: Web, limit: int) -> None:
+    path = "parties/broker-1/statement?first=2020-01-01"
+    whole, pages = explorer.get(path), [explorer.get(f"{path}&limit={limit}")]
+    while pages[-1]["next"]:
+        pages.append(explorer.get(pages[-1]["next"].removeprefix(f"{PREFIX}/api/v1/")))
+    assert whole["next"] is None
+    assert len(pages) > 2
+    assert all(page["adds_up"] for page in pages)
+    lines = sorted((line for page in pages for line in page["lines"]), key=itemgetter("account", "asset"))
+    shown = itemgetter("account", "asset", "bucket", "height", "amount", "balance", "business_cause", "own_reference")
+    assert list(map(shown, lines)) == list(map(shown, whole["lines"]))
+
+    def held(page: Any, end: str) -> dict[tuple[str, str], str]:
+        return {(one["asset"], one["bucket"]): one[end] for one in page["balances"] if Decimal(one[end])}
+
+    closings = [held(whole, "opening"), *(held(page, "closing") for page in pages)]
+    assert closings == [*(held(page, "opening") for page in pages), held(whole, "closing")]
 
 
 @pytest.mark.slow

@@ -15,11 +15,12 @@ from __future__ import annotations
 
 import sqlite3
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
+from operator import attrgetter
 from typing import Final
 
 from p2pledger.client.api.client import Client
@@ -103,6 +104,8 @@ FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
 """
 _BalanceKey = tuple[bytes, str, str]
 """The key of a balance: an account, an asset and a bucket."""
+ChoosePart = Callable[[int, int], Awaitable[tuple[int, int]]]
+"""Takes the heights that open and close a statement's period, and returns those of the wanted part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,12 +216,18 @@ class AccountStatement:
 
 @asynccontextmanager
 async def account_statement(
-    client: Client, subject: bytes, first: str, last: str = "", *, asset: str = ""
+    client: Client,
+    subject: bytes,
+    first: str,
+    last: str = "",
+    *,
+    asset: str = "",
+    choose_part: ChoosePart | None = None,
 ) -> AsyncIterator[AccountStatement]:
     """Open the statement of an account, or of a party's accounts, from day ``first`` to day ``last`` or to now.
 
     Days follow the calendar of the asset's register. Raises InvalidInput ``bad_time`` or ``unknown_asset``, or
-    RequestFailed ``no_index`` or ``not_entitled``.
+    RequestFailed ``no_index`` or ``not_entitled``. With ``choose_part``, it is the statement of a part of the period.
     """
     begins, ends = _parse_day(first), _parse_day(last) if last else None
     if ends is not None and ends < begins:
@@ -235,6 +244,8 @@ async def account_statement(
         file.executescript(_CREATE_TABLES_SQL)
         async with open_historical(client, await client.final_height()) as past:
             spans = await _block_ranges(past, sorted({each[12:] for each in wanted}), begins, ends)
+            if choose_part and spans:
+                spans = await _part_of(past, spans, choose_part)
             try:
                 accounts = (await client.contracts(subject)).statement.accounts
             except RequestFailed as refusal:
@@ -291,6 +302,18 @@ async def _block_ranges(past: Earlier, registers: Sequence[bytes], first: int, l
         # A day that has not begun opens with the newest block, which may have come since.
         found[opening if opening.height <= end.height else end, end].append(register)
     return [BlockRange(*moments, tuple(those)) for moments, those in found.items()]
+
+
+async def _part_of(past: Earlier, spans: Sequence[BlockRange], choose_part: ChoosePart) -> list[BlockRange]:
+    """Limit the block ranges to the chosen heights. One that lies outside them becomes empty."""
+    whole = min(span.opening.height for span in spans), max(span.closing.height for span in spans)
+    ends = [await past.resolve_moment(height) for height in await choose_part(*whole)]
+
+    def limit(span: BlockRange) -> BlockRange:
+        opening, closing = (sorted((span.opening, end, span.closing), key=attrgetter("height"))[1] for end in ends)
+        return BlockRange(opening, closing, span.registers)
+
+    return list(map(limit, spans))
 
 
 async def fetch_entries(

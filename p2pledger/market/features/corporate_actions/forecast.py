@@ -10,12 +10,14 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
+    OpenAction,
     brings_claim,
     open_actions_of,
     payable,
     require_action,
 )
 from p2pledger.market.conditions.own_accounts import is_own_account
+from p2pledger.market.conditions.reorganisations import Involved
 from p2pledger.market.contracts.running import State
 from p2pledger.market.feature import CashFlow, UnknownFlows, direction
 from p2pledger.market.features.contracts.terms import FAULTS, calendar_of, resumed
@@ -65,7 +67,8 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
     """
     yield from forecast_outturns.cash_flows(read, accounts)
     books, calendar = read.books, days.calendar_of(read.version)
-    trades = list(matched_legs(read, accounts))
+    with_actions = {key[1:17] for kind in (OpenAction, Involved, BondRow) for key, _ in books.rows(kind)}
+    trades = list(matched_legs(read, accounts, with_actions))
     traded = {leg.asset for _, leg in trades}
     actions = {asset: [require_action(books, each) for each in open_actions_of(books, asset)] for asset in traded}
     unpaid = [row for _, row in unpaid_actions(read)]

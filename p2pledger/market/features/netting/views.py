@@ -29,12 +29,12 @@ from p2pledger.market.features.netting.debts import collected, open_gain
 from p2pledger.market.features.netting.defaults import DefaultRow, waiting_trade
 from p2pledger.market.features.netting.guarantees import exposure_to
 from p2pledger.market.features.netting.records import entries_of, nets_of
-from p2pledger.market.features.settlement.indexes import queued_instructions
 from p2pledger.market.features.settlement.rows import (
     NEVER,
     require_instruction,
 )
-from p2pledger.market.holdings.due import Due, due_key
+from p2pledger.market.features.settlement.views.selection import open_task_keys
+from p2pledger.market.holdings.due import Due
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.market.reading.shortfalls import shortfall_text
@@ -91,7 +91,7 @@ def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
     """
     if not (accounts and read.has_indexes):
         return (key for key, _ in read.books.rows(Due))
-    keys = (due_key(item.time_ms, item.kind, item.reference) for item in queued_instructions(read, accounts))
+    keys = open_task_keys(read, accounts)
     return (key for key in keys if read.books.row(Due, key) is not None)  # A parked task does not enter a cycle.
 
 

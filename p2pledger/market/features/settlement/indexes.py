@@ -29,7 +29,7 @@ from p2pledger.market.features.settlement.trade.parts import PartialConsent
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.asset_indexes import by_asset, without_money
-from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height, by_generation
+from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height, by_generation, listed_parts
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.instructions import Instruct, message_salt
@@ -38,7 +38,7 @@ from p2pledger.primitives.names import object_id
 
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
 """The outcomes that a venue's report counts: the settlement statuses in order, then cancelled or rejected."""
-_QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY, DueKind.UNMATCHED_TIMEOUT)
+QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY, DueKind.UNMATCHED_TIMEOUT)
 """The kinds of an instruction's scheduled task. An open instruction has one, unless it is in a closing netting
 cycle.
 """
@@ -194,7 +194,7 @@ def open_candidates(read: Reading) -> list[bytes]:
     """Return sorted identifiers among which are all of ``open_instructions``, for a caller that reads them in bulk."""
     if _is_cycle_closing(read):
         return [key for key, _ in open_instructions(read)]
-    return sorted({item.reference for item in read.scheduled(*_QUEUED)})
+    return sorted({item.reference for item in read.scheduled(*QUEUED)})
 
 
 def _is_cycle_closing(read: Reading) -> bool:
@@ -208,7 +208,17 @@ def queued_instructions(read: Reading, accounts: Collection[bytes]) -> list[DueI
     Without the indexes, the instructions of other accounts are among them.
     """
     if not (accounts and read.has_indexes):
-        return read.scheduled(*_QUEUED)
-    rows = read.indexed(OPEN_INSTRUCTIONS, accounts)
-    tasks = sorted((row.due_ms, row.due_kind, key) for key, row in rows if row.due_kind in _QUEUED)
+        return read.scheduled(*QUEUED)
+    return queued_among(read, accounts, open_parts(read, accounts))
+
+
+def open_parts(read: Reading, accounts: Collection[bytes]) -> set[bytes]:
+    """Return the first bytes of the identifiers of these accounts' open instructions. It needs the indexes."""
+    return set(listed_parts(read.version, OPEN_INSTRUCTIONS, accounts, b""))
+
+
+def queued_among(read: Reading, accounts: Collection[bytes], parts: Collection[bytes]) -> list[DueItem]:
+    """Like ``queued_instructions``, for some of the ``open_parts``."""
+    rows = read.indexed(OPEN_INSTRUCTIONS, accounts, among=parts, is_read_whole=True)
+    tasks = sorted((row.due_ms, row.due_kind, key) for key, row in rows if row.due_kind in QUEUED)
     return [DueItem(time_ms, DueKind(kind), key) for time_ms, kind, key in tasks]

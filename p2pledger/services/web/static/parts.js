@@ -111,11 +111,11 @@ export function save(data, name) {
   setTimeout(() => URL.revokeObjectURL(file), 60_000);
 }
 
-/** Shows this page for other days: `{first, last}`. */
-export function dayChooser(days) {
+/** Shows this page for other days: `{first, last}`. Other parameters then get the `changes`. */
+export function dayChooser(days, changes = {}) {
   const submit = (event) => {
     event.preventDefault();
-    go(here(Object.fromEntries(new FormData(event.currentTarget))));
+    go(here({ ...changes, ...Object.fromEntries(new FormData(event.currentTarget)) }));
   };
   return h("form", { class: "filter", onsubmit: submit },
     Object.entries(days).map(([name, value]) => h("label", {}, t(`days.${name}`), h("input", { type: "date", name, value }))),

@@ -32,5 +32,5 @@ def test_a_postponed_trade_stays_in_the_exposure_and_the_forecasts(has_indexes):
     block = BlockContext(world.height, world.now_ms, world.spec, NEWEST_RULES)
     read = Reading(world.version, block, key("csdc").public_key)
     read.has_indexes = has_indexes
-    assert [leg.amount for _, leg in matched_legs(read, {BOB})] == [10, 700]
+    assert [leg.amount for _, leg in matched_legs(read, {BOB}, {SHARE, CASH})] == [10, 700]
     assert [(each.debtor, each.trades) for each in exposures(read, asset=CASH)] == [("bob", 7)]

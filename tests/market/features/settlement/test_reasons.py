@@ -148,7 +148,7 @@ def test_a_venues_instruction_is_no_debt_until_all_have_affirmed_it(world: World
     def counted() -> tuple[int, int, int]:
         read, own = Reading(world.version, world.place, key("csdc").public_key), {account("bob")}
         agreed = [flow for flow in cash_flows(read, own) if flow.is_agreed]
-        return len(list(exposure(read))), len(agreed), len(list(matched_legs(read, own)))
+        return len(list(exposure(read))), len(agreed), len(list(matched_legs(read, own, {BOND, CASH})))
 
     made = instruct("sse", dvp(), origin=Origin.VENUE)
     world.do([SetVenue(account("csdc"), BOND, account("sse"), True), made], "csdc", "sse")

@@ -1,13 +1,17 @@
 """The pages of the explorer, in a browser, over a market that was played."""
 
 import re
+from threading import Event
 
 import pytest
 from selenium.webdriver.common.keys import Keys
 
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.oversight.reports import workload
+from p2pledger.primitives.codec import Value
+from p2pledger.services.web import statements
 from p2pledger.services.web.app import STATIC
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import bearer, keypair
@@ -248,6 +252,33 @@ def test_every_page_shows_and_fits(
         assert not page.run("return document.querySelector('.failure')?.innerText"), query
         assert not re.search(r"undefined|NaN|null|\[object", page.text("body")), query
         assert not page.run(too_wide), query
+
+
+def test_a_desk_does_not_wait_for_its_tasks(page: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    may_answer, view = Event(), ReadContext.view
+
+    def slow_view(context: ReadContext, name: str, *arguments: Value) -> object:
+        assert name != "tasks" or may_answer.wait(60)
+        return view(context, name, *arguments)
+
+    monkeypatch.setattr(ReadContext, "view", slow_view)
+    page.driver.get(f"{page.address}/?member=broker-3")
+    page.sees("Positions")
+    assert page.text(".figures").startswith("Tasks …")
+    may_answer.set()
+    page.sees("Cover a shortfall")
+    assert re.match(r"Tasks \d", page.text(".figures"))
+
+
+def test_a_long_statement_links_to_its_other_parts(page: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    query, end_of_page = "?statement=broker-1&first=2020-01-01", statements._end_of_page
+    page.open(query)
+    assert "only a part" not in page.text()
+    monkeypatch.setattr(statements, "_end_of_page", lambda own, after, _, context: end_of_page(own, after, 3, context))
+    page.go(query)
+    assert "those of this part. Next part" in page.text()
+    page.go(page.run("return document.querySelector('main .notice a').search"))
+    assert "First part Next part Balances ✓ Reconciled" in page.text()
 
 
 def test_the_prefix_needs_no_slash(page: Page) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, open_instructions
+from p2pledger.market.features.settlement.indexes import open_instructions
 from p2pledger.market.features.settlement.legs.charges import charges_of, label_charges, principal_legs
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.matching.comparing import is_between_firms
@@ -31,6 +31,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import find_listing, 
 from p2pledger.market.features.settlement.views.break_pairing import FIGURES, Counterparts, Pairing, pair_breaks
 from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
 from p2pledger.market.features.settlement.views.instruction_views import concerns, leg_lines
+from p2pledger.market.features.settlement.views.selection import hindered_instructions
 from p2pledger.market.features.settlement.views.sides import repeated_trade
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
@@ -189,7 +190,7 @@ def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
     accounts, breaks = read.with_managed(read.accounts_for("the trades of", party)), Breaks(read)
 
     def lines() -> Iterator[TradeBreak]:
-        rows = read.indexed(OPEN_INSTRUCTIONS, accounts, after) if read.has_indexes else open_instructions(read)
+        rows = hindered_instructions(read, accounts, after) if read.has_indexes else open_instructions(read)
         for key, row in rows:
             if key > after and row.by in accounts and (line := breaks.line(key, row)):
                 yield line

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
@@ -46,6 +46,7 @@ from p2pledger.market.features.settlement.views.deadlines import agreement_deadl
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.penalties import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.market.features.settlement.views.reasons import Standing, moved_text
+from p2pledger.market.features.settlement.views.selection import queued_by_last_day, queued_in_assets
 from p2pledger.market.features.settlement.views.shortfalls import is_funded_net, needed_free
 from p2pledger.market.features.settlement.views.sides import rejection_tasks
 from p2pledger.market.features.settlement.views.waits import Wait, wait_of
@@ -82,6 +83,24 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     yield from debt_tasks(read, accounts)
 
 
+class _About(NamedTuple):
+    """Names an instruction in a task's sentence. Most have no task, so the names are read only when it is formatted."""
+
+    read: Reading
+    identifier: bytes
+    row: InstructionRow
+    accounts: set[bytes]
+
+    def __str__(self) -> str:
+        read, identifier, row, accounts = self
+        about = f"instruction {row.name or identifier.hex()[:8]}"
+        if row.by in accounts:
+            return about if row.own_reference in ("", row.name) else f"{about} (your {row.own_reference})"
+        sides = filter(None, (read.books.row(InstructionRow, each) for each in row.followers))
+        own = next((f" (your {x.own_reference})" for x in sides if x.by in accounts and x.own_reference), "")
+        return f"{about} of {read.called(row.by)}{own}"
+
+
 def _instruction_tasks(
     read: Reading, identifier: bytes, accounts: set[bytes], left: _Balances, breaks: Breaks
 ) -> Iterator[TaskLine]:
@@ -90,19 +109,13 @@ def _instruction_tasks(
     if row is None or not row.is_open:
         return
     row = foreseen(books, row)
-    about = f"instruction {row.name or identifier.hex()[:8]}"
     wait = wait_of(read, identifier, row)
     if wait and row.origin is Origin.VENUE:
         yield from _report_tasks(read, identifier, row, wait, accounts)
         return
     if (row.conflict or wait) and row.by not in accounts:
         return
-    if row.by not in accounts:
-        about += f" of {read.called(row.by)}"
-        sides = filter(None, (books.row(InstructionRow, each) for each in row.followers))
-        about += next((f" (your {x.own_reference})" for x in sides if x.by in accounts and x.own_reference), "")
-    elif row.own_reference not in ("", row.name):
-        about += f" (your {row.own_reference})"
+    about = _About(read, identifier, row, accounts)
     if row.moved and row.matched is Matched.MATCHED:
         what = f"{about} {moved_text(row)}{'; there is nothing to do' if row.is_locked else ''}"
         for account, _ in participants_of(books, identifier):
@@ -126,7 +139,8 @@ def _instruction_tasks(
                 if affirmation.held and account in accounts
             )
         return
-    yield from buy_in_tasks(read, identifier, row, about, accounts)
+    if row.settlement is Settlement.FAILING:
+        yield from buy_in_tasks(read, identifier, row, str(about), accounts)
     is_party = not accounts.isdisjoint((row.by, row.counterparty))
     found = breaks.line(identifier, row) if is_party and read.block.has(Gate.TRADES_SETTLE_ONCE) else None
     if found and row.by in accounts:
@@ -153,7 +167,7 @@ def _instruction_tasks(
         takes_part = True
         if account == row.counterparty and (rival := breaks.rival(identifier, row)):
             if not found or found.is_duplicate:  # Otherwise its own side has the task.
-                what = rival_warning(read, about, rival)
+                what = rival_warning(read, str(about), rival)
                 if needs_booking:
                     what = f"{about} may be the same trade as {rival_name(read, rival)}; {_ASK_FOR_BOOKING}"
                 yield TaskLine("compare", identifier, account, deadline_ms, what)
@@ -216,7 +230,7 @@ def _cover_tasks(
     read: Reading,
     identifier: bytes,
     row: InstructionRow,
-    about: str,
+    about: _About,
     accounts: set[bytes],
     left: _Balances,
 ) -> Iterator[TaskLine]:
@@ -323,14 +337,17 @@ def _open_instructions_of_subjects(read: Reading) -> Iterator[tuple[bytes, Instr
     return (each for each in open_instructions(read) if not read.subjects.isdisjoint(subjects(read.books, *each)))
 
 
-def matched_legs(read: Reading, accounts: set[bytes]) -> Iterator[tuple[InstructionRow, LegRow]]:
-    """Yield the legs of agreed, open instructions that these accounts deliver or receive."""
-    return ((row, leg) for _, row, legs in _own_sides(read, accounts) if row.is_agreed for leg in legs)
+def matched_legs(read: Reading, accounts: set[bytes], assets: set[bytes]) -> Iterator[tuple[InstructionRow, LegRow]]:
+    """Yield the legs in these assets of agreed, open instructions that these accounts deliver or receive."""
+    sides = _own_sides(read, accounts, queued_in_assets(read, accounts, assets))
+    return ((row, leg) for _, row, legs in sides if row.is_agreed for leg in legs if leg.asset in assets)
 
 
-def _own_sides(read: Reading, accounts: set[bytes]) -> Iterator[tuple[bytes, InstructionRow, list[LegRow]]]:
+def _own_sides(
+    read: Reading, accounts: set[bytes], items: list[DueItem]
+) -> Iterator[tuple[bytes, InstructionRow, list[LegRow]]]:
     books = read.books
-    for item in queued_instructions(read, accounts):
+    for item in items:
         row = books.row(InstructionRow, item.reference)
         if row is None or not row.is_open or not row.is_principal or row.conflict:
             continue
@@ -354,7 +371,7 @@ def _expected_day(books: Books, row: InstructionRow) -> int:
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
     """Yield the legs of open instructions, the money committed to them, and unpaid penalties."""
-    for identifier, row, legs in _own_sides(read, accounts):
+    for identifier, row, legs in _own_sides(read, accounts, queued_by_last_day(read, accounts)):
         day, is_agreed = _expected_day(read.books, row), row.is_agreed
         for leg in legs:
             yield CashFlow(

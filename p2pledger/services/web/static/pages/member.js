@@ -2,10 +2,10 @@
 
 import { address } from "../address.js";
 import { get, part } from "../api.js";
-import { h } from "../dom.js";
+import { h, renew, show } from "../dom.js";
 import { deciding } from "../extensions.js";
 import { account, APPLICATION, link, namedAsset, reference, referenced, sentence, text } from "../links.js";
-import { allPages, block, empty, figures, following, heading, mark, pages, section, sortedBy, table } from "../parts.js";
+import { allPages, block, empty, figures, following, heading, inPages, mark, pages, section, sortedBy, table } from "../parts.js";
 import { amount, duration, minus, number, said, t, time } from "../words.js";
 import { negotiationTable } from "./board.js";
 import { tradingOrderTable } from "./books.js";
@@ -46,10 +46,19 @@ async function desk(who, signal) {
   const path = `parties/${part(who)}`;
   const party = await get(path);
   const trades = async (list) => withOwnReferences(await pages(list, { party: who }), party);
-  const load = () => Promise.all([get(`${path}/positions`), get(`${path}/tasks`), trades("exceptions"), trades("due"), waitingDrafts(who), allPages("views/customer_holdings", { party: who })]);
+  const load = () => Promise.all([get(`${path}/positions`), trades("exceptions"), trades("due"), waitingDrafts(who), allPages("views/customer_holdings", { party: who })]);
   const [today, markets, status] = await Promise.all([load(), get("markets"), get("status", { at: "" })]);
   const defaults = markets.lines.filter((line) => line.defaults.some((each) => party.accounts.includes(each)));
-  const ahead = await Promise.all([
+  // Tasks cost as much as all open trades, so the rest of the page does not wait for them.
+  const [summary, taskList, newest] = [h("div", {}), h("div", { class: "sections" }), { today, tasks: null }];
+  const summarising = (name, view) => (answer) => {
+    newest[name] = answer;
+    renew(summary, dayFigures(newest.today, newest.tasks));
+    taskList.hidden = newest.tasks?.lines.length === 0;
+    return view(answer);
+  };
+  const [tasks, ...ahead] = await Promise.all([
+    section(t("desk.tasks"), () => get(`${path}/tasks`), summarising("tasks", taskTable), { wide: true, live: signal }),
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
@@ -66,37 +75,40 @@ async function desk(who, signal) {
       heading([t("desk"), party.roles.length > 0 && ` · ${party.roles.map((role) => said("role", role)).join(", ")}`], text(name),
         defaults.map((line) => link(address("clearing", line.market), mark("bad", t("desk.default", { market: line.market })))),
         h("div", { class: "choices" }, link(address("work", who), t("menu.work")), link(address("decisions", who), t("decision.all")), link(address("statement", who), t("statement")), !status.is_guest && link(address("proofs", "", { account: who }), t("proof.get")))),
-      following(signal, load, day, today),
+      summary,
+      show(taskList, tasks),
+      h("div", { class: "sections" }, following(signal, load, summarising("today", day), today)),
       h("div", { class: "sections" }, ahead),
     ],
   };
 }
 
-function day([held, tasks, stuck, due, drafts, atBrokers]) {
-  const shares = atBrokers.rows.filter((line) => line.is_share).map(shareAsPosition);
+/** `tasks` is null until they have come. */
+function dayFigures([held, stuck, due, drafts], tasks) {
   const count = ({ rows, more }, kind) => h("span", { class: rows.length > 0 && kind }, number(rows.length), more && "+");
+  return figures([
+    [t("desk.tasks"), tasks ? count({ rows: [...tasks.lines, ...drafts.lines] }, "warn") : "…"],
+    [t("desk.fails"), count(stuck, "bad")],
+    [t("desk.due"), count(due, null)],
+    ...held.lines.filter((line) => /^[A-Z]{3}@/.test(line.asset)).map((line) => [t("desk.cash", { asset: line.asset }), number(free(line)), text(line.account_label)]).slice(0, 2),
+  ]);
+}
+
+function day([held, stuck, due, drafts, atBrokers]) {
+  const shares = atBrokers.rows.filter((line) => line.is_share).map(shareAsPosition);
   const wide = (title, body) => block(title, body, { wide: true });
-  return [
-    figures([
-      [t("desk.tasks"), count({ rows: [...tasks.lines, ...drafts.lines] }, "warn")],
-      [t("desk.fails"), count(stuck, "bad")],
-      [t("desk.due"), count(due, null)],
-      ...held.lines.filter((line) => /^[A-Z]{3}@/.test(line.asset)).map((line) => [t("desk.cash", { asset: line.asset }), number(free(line)), text(line.account_label)]).slice(0, 2),
-    ]),
-    h("div", { class: "sections" },
-      drafts.lines.length > 0 && wide(t("draft.yours"), draftTable(drafts)),
-      tasks.lines.length > 0 && wide(t("desk.tasks"), taskTable(tasks)),
-      wide(t("desk.fails"), instructionTable(t("desk.fails"), mark("good", t("desk.no_fails")))(stuck)),
-      wide(t("desk.due"), instructionTable(t("desk.due"), t("desk.no_due"))(due)),
-      wide(t("desk.positions"), positions([...held.lines, ...shares]))),
-  ];
+  return h("div", { class: "sections" },
+    drafts.lines.length > 0 && wide(t("draft.yours"), draftTable(drafts)),
+    wide(t("desk.fails"), instructionTable(t("desk.fails"), mark("good", t("desk.no_fails")))(stuck)),
+    wide(t("desk.due"), instructionTable(t("desk.due"), t("desk.no_due"))(due)),
+    wide(t("desk.positions"), positions([...held.lines, ...shares])));
 }
 
 function taskTable({ party, lines, time: now }) {
   const left = (deadline) => Date.parse(deadline) - Date.parse(now);
   return table({
     caption: t("desk.tasks"),
-    rows: lines,
+    ...inPages(lines),
     columns: [
       { head: t("task"), cell: (task) => taskLink(task, party), by: (task) => task.what },
       { head: t("about"), cell: (task) => sentence(task.sentence) },

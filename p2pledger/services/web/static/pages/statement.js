@@ -1,6 +1,6 @@
 // The statement of account of a party: opening balances, movements and closing balances.
 
-import { address } from "../address.js";
+import { address, here } from "../address.js";
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, APPLICATION, block as blockLink, link, partyLabel, reference, text } from "../links.js";
@@ -8,17 +8,28 @@ import { dayChooser, empty, heading, mark, section, table } from "../parts.js";
 import { amount, said, t, time } from "../words.js";
 import { obligationTable } from "./obligations.js";
 
+const EVENTS_ON_PAGE = 1000;
+
 export default async function ({ id, parameters }) {
   const party = await get(`parties/${part(id)}`);
   const days = { first: parameters.get("first") ?? party.at.time.slice(0, 10), last: parameters.get("last") ?? "" };
+  const after = parameters.get("after") ?? "";
   return {
     title: `${t("statement")} ${party.name}`,
     body: [
       heading(t("statement"), link(address("member", id), text(id === APPLICATION ? t("application.account") : party.account_label || party.name || id))),
-      dayChooser(days),
-      h("div", { class: "sections" }, await section("", () => get(`parties/${part(id)}/statement`, { ...days, at: "" }), statement)),
+      dayChooser(days, { after: null }),
+      h("div", { class: "sections" }, await section("", () => get(`parties/${part(id)}/statement`, { ...days, after, limit: EVENTS_ON_PAGE, at: "" }), (answer) => [partNotice(after, answer), statement(answer)])),
     ],
   };
+}
+
+/** Says that the page has only a part of the period, and links to the others. */
+function partNotice(after, { next }) {
+  const last = next && new URL(next, location.href).searchParams.get("after");
+  return Boolean(after || last) && h("p", { class: "notice" }, t("statement.part"),
+    after && [" ", link(here({ after: null }), t("statement.first_part"))],
+    last && [" ", link(here({ after: last }), t("statement.next_part"))]);
 }
 
 const cause = (line) => (line.business_cause ? said("cause", line.business_cause) : line.what);
