@@ -124,6 +124,11 @@ def replay(recording: Recording, executor: str) -> list[str]:
     return failures
 
 
+def require_equal_results(release: str, recording: Recording, executor: str) -> None:
+    if failures := replay(recording, executor):
+        pytest.fail("\n".join([f"{len(failures)} blocks differ from {release}:", *failures[:10]]), pytrace=False)
+
+
 def replay_case(release: str, size: str, executor: str):
     """The compiled core always replays everything. The newest release's chains have every released rules version."""
     is_short = executor == "compiled" or (size == "quick" and release == RELEASED[-1])
@@ -133,14 +138,26 @@ def replay_case(release: str, size: str, executor: str):
     return pytest.param(release, size, executor, marks=marks)
 
 
-@pytest.mark.parametrize(
-    ("release", "size", "executor"), [replay_case(*each) for each in product(RELEASES, ("quick", "long"), EXECUTORS)]
-)
+IN_PARTS = {(RELEASED[-1], "quick", "python"): 8, (RELEASED[-1], "long", "python"): 32}
+"""These replays reach most branches of the rules, so they are quick tests. Each has this many parts."""
+WHOLE = [each for each in product(RELEASES, ("quick", "long"), EXECUTORS) if each not in IN_PARTS]
+
+
+@pytest.mark.parametrize(("release", "size", "executor"), [replay_case(*each) for each in WHOLE])
 def test_recorded_chains_replay_to_their_receipts_and_roots(release: str, size: str, executor: str) -> None:
     if executor == "compiled" and not core.compiled:
         pytest.skip("the core is not compiled")
-    if failures := replay(recording_of(release, size), executor):
-        pytest.fail("\n".join([f"{len(failures)} blocks differ from {release}:", *failures[:10]]), pytrace=False)
+    require_equal_results(release, recording_of(release, size), executor)
+
+
+@pytest.mark.parametrize(
+    ("release", "size", "executor", "part"),
+    [(*each, part) for each, count in IN_PARTS.items() for part in range(count)],
+)
+def test_the_newest_chains_replay_in_python(release: str, size: str, executor: str, part: int) -> None:
+    recording, count = recording_of(release, size), IN_PARTS[release, size, executor]
+    start, end = (len(recording.chains) * each // count for each in (part, part + 1))
+    require_equal_results(release, recording._replace(chains=recording.chains[start:end]), executor)
 
 
 @pytest.mark.parametrize("release", sorted({*RELEASES, *RELEASED_COUNTS}))
