@@ -21,6 +21,7 @@ from tests.mutation.runner import MutationRun, run_mutants
 from tests.mutation.scope import group_of, rule_files
 
 RECORDING = Path("build/mutation/recording.pickle")
+TESTS = ["tests/market", "tests/released/test_chains.py"]
 
 
 def parse_options():
@@ -29,7 +30,8 @@ def parse_options():
     parser.add_argument("--since", metavar="COMMIT", help="only the files that have changed since this commit")
     parser.add_argument("--sample", type=int, metavar="N", help="draw this many mutants")
     parser.add_argument("--seed", type=int, default=1, help="the seed of the sample")
-    parser.add_argument("--tests", nargs="+", default=["tests/market"], metavar="PATH", help="by default tests/market")
+    parser.add_argument("--tests", nargs="+", default=TESTS, metavar="PATH", help=f"by default {' '.join(TESTS)}")
+    parser.add_argument("--untriggered", action="store_true", help="only list the mutants that no test triggers")
     parser.add_argument(
         "--max-seconds",
         type=float,
@@ -68,15 +70,16 @@ def main():
     print(f"Trying {len(mutants):,} of {total:,} mutants.", flush=True)
 
     load_market()  # Otherwise each forked process would import the features again, on a test's time.
-    run = MutationRun(sources, mutants, RECORDING, options.max_seconds)
+    run = MutationRun(sources, mutants, RECORDING, options.max_seconds, options.untriggered)
     with tempfile.TemporaryDirectory() as scratch:
         if not run_mutants(run, options.tests, scratch):
             return 2
     tried = Counter(group_of(verdict.mutant.path) for verdict in run.verdicts)
     caught = Counter(group_of(verdict.mutant.path) for verdict in run.verdicts if verdict.is_caught)
+    verb = "triggered" if options.untriggered else "caught"
     for group, count in tried.items():
-        print(f"{group:<20} {caught[group]:>5,} of {count:>5,} caught")
-    print(f"{'all':<20} {caught.total():>5,} of {tried.total():>5,} caught ({caught.total() / tried.total():.0%})")
+        print(f"{group:<20} {caught[group]:>5,} of {count:>5,} {verb}")
+    print(f"{'all':<20} {caught.total():>5,} of {tried.total():>5,} {verb} ({caught.total() / tried.total():.0%})")
     return 0
 
 

@@ -13,6 +13,8 @@ import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import cache
+from heapq import merge
+from itertools import accumulate
 from pathlib import Path
 
 import pytest
@@ -88,6 +90,8 @@ class MutationRun:
     """Keeps the records of each test file until it, a support module beside it, or a source changes."""
     max_seconds: float
     """A mutant counts as a survivor once its tests have taken this long."""
+    trusts_triggers: bool = False
+    """Whether a triggered mutant counts as caught without a run."""
     verdicts: list[Verdict] = field(default_factory=list)
 
     def pytest_runtestloop(self, session):
@@ -98,6 +102,10 @@ class MutationRun:
         self._code = LoadedCode()
         self._items = {item.nodeid: item for item in session.items}
         self._records = self._load_records()
+        self._triggered = defaultdict(dict)
+        for name, record in self._records.items():
+            for path, bitmap in record.triggered.items():
+                self._triggered[path][name] = bitmap
         self._catchers = defaultdict(set)
         for mutant in self.mutants:
             verdict = self._judge(mutant)
@@ -143,11 +151,13 @@ class MutationRun:
 
     def _judge(self, mutant):
         bit = 1 << mutant.number
-        names = [name for name, record in self._records.items() if record.triggered.get(mutant.path, 0) & bit]
+        names = [name for name, bitmap in self._triggered[mutant.path].items() if bitmap & bit]
         if not names:
             return Verdict(mutant, False, "no test triggers it")
+        if self.trusts_triggers:
+            return Verdict(mutant, True, f"{len(names)} tests trigger it")
         catchers = self._catchers[mutant.path]
-        names.sort(key=lambda name: self._rank(name, mutant, catchers))
+        names = self._order_tests(names, mutant, catchers)
         started, exit_code = _run_forked(self._try_mutant, mutant, names)
         if not started:
             pytest.exit(f"cannot apply {mutant}")
@@ -156,10 +166,25 @@ class MutationRun:
             return Verdict(mutant, True, f"{started[-1]} {'loops' if exit_code == -signal.SIGPROF else 'fails'}")
         return Verdict(mutant, False, f"passes {len(started)} of {len(names)} tests")
 
-    def _rank(self, name, mutant, catchers):
-        """Tests that caught a mutant of the same file come first, then those of its feature, each fastest first."""
-        is_near = self._items[name].path.parent.name in mutant.path.parts[-3:]
-        return name not in catchers, not is_near, self._records[name].seconds
+    def _order_tests(self, names, mutant, catchers):
+        """Merge two orders, so that each gets half of the time.
+
+        One begins with the tests of the mutant's feature, and prefers those that have caught a mutant of the same file,
+        then the fastest. The other begins with the tests that trigger most of the file's mutants.
+        """
+
+        def by_speed(name):
+            is_near = self._items[name].path.parent.name in mutant.path.parts[-3:]
+            return not is_near, name not in catchers, self._records[name].seconds
+
+        def by_reach(name):
+            return -self._records[name].triggered[mutant.path].bit_count()
+
+        def with_end_times(order):
+            return zip(accumulate(self._records[name].seconds for name in order), order, strict=True)
+
+        merged = merge(with_end_times(sorted(names, key=by_speed)), with_end_times(sorted(names, key=by_reach)))
+        return list(dict.fromkeys(name for _, name in merged))
 
     def _try_mutant(self, mutant, names):
         """Yield the name of each test before it runs, and end the process with an error at the first failure."""
