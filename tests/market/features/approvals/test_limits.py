@@ -11,9 +11,12 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved, StepSet
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.drafts import encode_operations
+from p2pledger.primitives.market.links import AgreeLink
+from p2pledger.primitives.market.trading import SetBook, Side
 from p2pledger.primitives.names import asset_text
 from tests.market.features.approvals.requests import requesting
-from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
+from tests.market.features.corporate_actions import open_trades
+from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_SHARE, reorganise
 from tests.market.features.drafts.drafts import posting
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, START_MS, account, founded
 from tests.market.small_market import key
@@ -221,3 +224,29 @@ def test_a_split_ends_an_incomplete_request_and_leaves_an_executed_step_alone():
     incomplete = posted(world, [shares, *payments(2)], missing=1)
     reorganise(world, MANDATORY["split"])
     assert (row(world, incomplete).ending, row(world, executed).reason) == ("rejected", "")
+
+
+@pytest.mark.parametrize(
+    ("registers", "asset", "is_void"),
+    [
+        ((b"CSDC", b"CCDC"), SHARE, True),
+        ((b"CCDC", b"CSDC"), SHARE, True),
+        ((b"CSDC", b"CCDC"), BOND, False),
+        ((b"CCDC", b"PBOC"), SHARE, False),
+    ],
+)
+def test_a_split_rejects_a_link_of_its_security_in_its_register(registers, asset, is_void):
+    world = founded()
+    request = posted(world, [[AgreeLink(*registers, asset[:12], 5)], [PAY]])
+    reorganise(world, MANDATORY["split"])
+    assert row(world, request).pending == (bitmap(2) if is_void else bitmap(1, 2))
+
+
+@pytest.mark.parametrize(("security", "is_void"), [(SHARE, True), (NEW_SHARE, False), (None, False)])
+def test_a_split_rejects_a_trading_order_in_a_book_of_its_security(security, is_void):
+    world, book = open_trades.market(), SetBook(account("sse"), "OTHER", security or SHARE, CASH, 10**6, 1)
+    if security:
+        world.do(book, "sse")
+    request = posted(world, [[replace(open_trades.order("alice", Side.SELL, 1, 30), book=book.id)], [PAY]])
+    reorganise(world, MANDATORY["split"])
+    assert row(world, request).pending == (bitmap(2) if is_void else bitmap(1, 2))

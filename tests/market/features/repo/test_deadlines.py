@@ -10,6 +10,7 @@ import pytest
 from p2pledger.market.features.repo.rows import require_repo
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.repos import (
     ChangeRepoRate,
     CloseOutRepos,
@@ -368,3 +369,11 @@ def test_a_buyer_that_does_not_pass_on_income_defaults(world, price_day, bonds_v
         publish(world, price_day, "1")
     world.do(closing, "alice")
     assert (agreement(world).debtor, agreement(world).net_sum) == (BOB, bonds_value + 1_500 - 9_000)
+
+
+@pytest.mark.parametrize(("rules", "short"), [({"countries": ("DE",)}, (BOB,)), ({"most_holders": 2}, ())])
+def test_a_buyer_that_may_not_hold_the_collateral_is_short_only_if_it_is_ineligible(world, rules, short):
+    world.do(made := repo(asset=SHARE), *BOTH)
+    world.do(SetHolderRules(account("csdc"), SHARE, **rules), "csdc")
+    until(world, 0)
+    assert (world.free("bob", SHARE), row(world, made.id).delay.short) == (0, short)

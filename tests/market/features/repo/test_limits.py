@@ -522,3 +522,11 @@ def test_a_novation_uses_the_central_counterpartys_credit_only_before_the_start(
     world.do([*WITH_CAROL, SetLimit(account("broker"), CAROL, LimitKind.CREDIT, CASH, 0)], *ALL_THREE, "broker")
     identifier = started(world) if has_started else entered(world)
     assert verdict(world, NovateRepo(identifier, CAROL), *ALL_THREE) == expected
+
+
+@pytest.mark.parametrize(("units", "expected"), [(49, "margin_short"), (50, "ok")])
+def test_a_substitution_counts_the_collateral_that_a_second_repo_keeps(world, units, expected):
+    """Both repos lend 90.00 against 100 bonds. The threshold is 1.00, and a share counts as 1.60."""
+    first = started(world, PLEDGED_REPO)
+    started(world, PLEDGED_REPO, units=110, cash=9_000, start_day=TODAY)
+    assert verdict(world, SubstituteRepo(first, SHARE, units)) == expected

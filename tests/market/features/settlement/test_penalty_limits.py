@@ -9,12 +9,14 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.contracts import CorrectValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, Categorised, PenaltyRate
 from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold
-from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from p2pledger.primitives.text.rates import read_rate
+from tests.market.authority import by_authority
 from tests.market.features.settlement.denials import deny
 from tests.market.features.settlement.fails import ALICE, BOB, DAVE, RULES, SSE, mandate, market, price, run, sold
 from tests.market.market_world import CASH, OTHER_CASH, SHARE, account
@@ -301,3 +303,41 @@ def test_a_trade_that_a_rule_stops_is_retried_at_the_markets_interval(minutes, n
     deny(world, "bob", Affirm)
     run(world, at(TODAY, 14))
     assert state(world, trade).due_ms == next_ms
+
+
+@pytest.mark.parametrize(
+    ("minutes", "last_ms"),
+    [(119, at(TODAY, 15, 59)), (120, at(TODAY, 14)), (60, at(TODAY, 15)), (45, at(TODAY, 15, 30))],
+)
+def test_the_days_last_retry_is_at_least_a_minute_before_the_cut_off(minutes, last_ms):
+    world = market(retry_minutes=minutes)
+    trade = sold(world, 1)
+    deny(world, "bob", Affirm)
+    run(world, at(TODAY, 14) - 1)
+    while state(world, trade).due_ms < at(TODAY + 1):
+        run(world, state(world, trade).due_ms)
+    assert (world.now_ms, state(world, trade).due_ms) == (last_ms, at(TODAY + 1, 14))
+
+
+def test_a_market_keeps_the_currency_of_its_penalties():
+    world, euro = market(), asset_id("EUR@ICBC")
+    world.do(Define(euro, AssetKind.MONEY, 2, account("icbc"), "Euro"), "icbc")
+    world.refuse("bad_fail_rules", replace(RULES, money=euro), "operator")
+
+
+@pytest.mark.parametrize(
+    ("entered_ms", "expires_ms", "is_exempt"),
+    [
+        pytest.param(at(TODAY, 15), at(TODAY + 1), True, id="it stands at the cut-off"),
+        pytest.param(at(TODAY, 13), at(TODAY, 15), False, id="it has expired"),
+        pytest.param(CUT_OFF_MS + 1, at(TODAY + 1), False, id="it comes after the cut-off"),
+    ],
+)
+def test_a_total_freeze_at_the_cut_off_exempts_the_seller(entered_ms, expires_ms, is_exempt):
+    world = market()
+    sold(world)
+    run(world, entered_ms - 1)
+    freeze = by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE, catches_later=True, expires_ms=expires_ms)
+    world.do(freeze, "regulator", "court", at_ms=entered_ms)
+    evening(world)
+    assert penalties(world) == ([] if is_exempt else [(0, ALICE, DAILY, DAILY)])
