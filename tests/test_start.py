@@ -73,6 +73,7 @@ def test_a_sandbox_loads_no_client_network_or_store():
     assert len(within(modules, "p2pledger")) < 520
 
 
+@pytest.mark.slow
 def test_a_sandbox_loads_a_feature_at_its_first_use():
     def features_of(program):
         return {name.split(".")[3] for name in within(modules_of(program), FEATURES) if name.endswith(".feature")}
@@ -88,6 +89,7 @@ def test_a_failed_import_stops_the_block_and_changes_no_result():
     assert f"{FEATURES}.parties.feature" in modules_of(SANDBOX + TRUSTING + FAILING_IMPORT + EXECUTING)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", [NODE, APPLICATION], ids=["node", "application"])
 def test_no_import_of_the_market_is_left_for_later(program):
     modules = modules_of(program + NOTHING_LEFT)
@@ -101,6 +103,7 @@ def test_holdings_loads_no_market_or_node():
     assert len(within(modules, "p2pledger")) < 225
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_enabled", [True, False])
 def test_a_bulk_import_leaves_the_collector_as_it_was(is_enabled):
     frozen = gc.get_freeze_count()

@@ -26,6 +26,7 @@ async def office_at(cluster, p2pledger, folder):
     return await trio.to_thread.run_sync(join_without_node, p2pledger, cluster, A, folder / A)
 
 
+@pytest.mark.slow
 async def test_a_client_works_from_the_first_block_and_with_its_validator_down(p2pledger, tmp_path):
     async with Cluster(4, seed=7, processes=False, directory=tmp_path / "net") as cluster:
         office = await office_at(cluster, p2pledger, tmp_path)

@@ -70,6 +70,7 @@ def test_a_command_that_accepts_one_risk_is_stopped_by_the_next(p2pledger):
         assert not hint(*propose, "due_per_block=900", "--accept-risk", "rival-proposal")
 
 
+@pytest.mark.slow
 def test_the_option_without_a_name_does_not_take_the_next_argument(p2pledger):
     with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
         proposal, by = ("network", "proposal"), ("--by", "CCDC", "-d", cluster.directory)

@@ -260,6 +260,7 @@ def test_two_firms_that_give_a_deal_one_key_settle_it_once(tmp_path, sellers_rou
         assert ledger.holdings(B)[BOND] == before + 10 * count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sellers_route", ["direct", "request"])
 def test_a_step_among_several_does_not_repeat_the_other_firms_deal(tmp_path, sellers_route):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
@@ -294,6 +295,7 @@ def test_a_request_with_a_key_refuses_a_deals_draft_without_one(tmp_path):
         assert ledger.holdings(B)[BOND] == before + 5
 
 
+@pytest.mark.slow
 def test_a_request_of_a_keyed_draft_and_a_payment_keeps_its_key(tmp_path):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
     fee = {"source": B, "target": "broker-3", "asset": CASH, "amount": 7}
@@ -305,6 +307,7 @@ def test_a_request_of_a_keyed_draft_and_a_payment_keeps_its_key(tmp_path):
         assert cluster.ledger().holdings("broker-3")[CASH] - before <= 7
 
 
+@pytest.mark.slow
 def test_a_requests_key_reaches_a_deals_draft_with_another_key(tmp_path):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
     with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
@@ -316,6 +319,7 @@ def test_a_requests_key_reaches_a_deals_draft_with_another_key(tmp_path):
         assert ledger.holdings(B)[BOND] == before + 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [(), ("A-1", "B-1")])
 def test_a_plain_trade_that_both_firms_draft_settles_once(tmp_path, keys):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}

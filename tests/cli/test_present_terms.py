@@ -1,5 +1,7 @@
 """``market terms`` shows what an amendment would replace."""
 
+import pytest
+
 from p2pledger import sync
 from p2pledger.primitives.market.changes import LinkLedger, UnlinkLedger
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
@@ -26,6 +28,7 @@ def test_the_terms_in_force_are_shown(p2pledger):
         assert show("transfer").code == 2
 
 
+@pytest.mark.slow
 def test_a_closed_link_is_shown_with_its_status(p2pledger):
     link = CASE_OF[LinkLedger].first
     with sync.Cluster(["CSDC"], seed=7, processes=False, index=False) as cluster:

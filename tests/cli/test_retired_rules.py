@@ -126,7 +126,7 @@ def test_a_stored_cluster_of_a_chain_engine_starts_before_its_upgrade_ends(tmp_p
     assert "business is refused until" in caplog.text
 
 
-@pytest.mark.quick_cases("5-1")
+@pytest.mark.slow
 @pytest.mark.parametrize(("rules", "voted_powers"), [(1, 0), (3, 0), (4, 0), (5, 1), (9, 0)])
 def test_a_stored_cluster_leaves_only_retired_rules_by_itself(tmp_path, p2pledger, rules, voted_powers):
     with old_cluster(tmp_path, rules, validators=2, voted_powers=voted_powers):

@@ -13,7 +13,7 @@ from p2pledger.oversight.verification.rules_advice import (
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 
 
-@pytest.mark.quick_cases("9")
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [9, NEWEST_RULES])
 async def test_the_missing_corrections_are_listed(p2pledger, tmp_path, version):
     async with Cluster(1, directory=tmp_path / "net", rules=version, opening=False, processes=False):

@@ -40,6 +40,7 @@ async def test_an_engine_that_rests_before_finality_makes_the_new_time_final() -
         assert Block.decode((await client.block(await client.final_height())).block).header.time_ms >= time_ms
 
 
+@pytest.mark.slow
 async def test_the_documented_outage_passes_while_the_nodes_are_down() -> None:
     page = (Path(__file__).parents[2] / "docs/market/settlement-fails.md").read_text()
     recipe = page.split("To rehearse an outage")[1].split("```")[1].removeprefix("python")

@@ -294,6 +294,7 @@ def test_a_cluster_whose_clock_is_ahead_goes_on_from_there(tmp_path):
     assert "clock_behind" not in (tmp_path / "lone/nodes/CCDC/node.log").read_text()
 
 
+@pytest.mark.slow
 def test_a_validator_and_an_observer_take_part_in_a_network_of_processes(pair):
     async def host():
         async with aio.run_node(pair.home / "A") as bank:

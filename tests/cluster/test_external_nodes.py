@@ -32,6 +32,7 @@ async def outside_node(cluster, folder):
         server.stop()
 
 
+@pytest.mark.slow
 async def test_a_restore_is_refused_while_an_outside_observer_follows(tmp_path):
     async with Cluster(1, processes=False) as cluster:
         ledger, opened = await cluster.ledger(), await cluster.snapshot()

@@ -48,6 +48,7 @@ def has_ended(pid):
     return (status := system.process_status(pid)) is None or status.is_zombie
 
 
+@pytest.mark.slow
 async def test_forked_nodes_end_one_by_one_and_leave_no_server():
     async with Cluster(4, seed=7, opening=False) as cluster:
         pids, (first, second, *_) = pids_of(cluster), cluster.nodes

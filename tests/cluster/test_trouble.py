@@ -61,6 +61,7 @@ async def test_who_waits_for_a_node_hears_that_others_were_killed(tmp_path: Path
         assert f"{first} runs and waits for others, 2 of 3 votes are there" in told
 
 
+@pytest.mark.slow
 async def test_a_node_can_be_killed_while_somebody_waits_for_it(tmp_path: Path) -> None:
     async with Cluster(sized(1, full=4), seed=7, directory=tmp_path / "ledger") as cluster:
         name = cluster.nodes[0]

@@ -47,6 +47,7 @@ def test_only_public_modules_list_their_exports() -> None:
     assert listing == {*PUBLIC_MODULES, *others}
 
 
+@pytest.mark.slow
 def test_public_modules_are_attributes_of_the_package() -> None:
     script = "import p2pledger; print(p2pledger.sync.connect.__name__, p2pledger.pfmi.__name__)"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)

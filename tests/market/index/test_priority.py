@@ -24,6 +24,7 @@ for pause_s, work_s in (0, 0.2), (0, 0.6), (0, 0.2), (9, 0.2), (9, 0.01), (9, 0.
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux gives each thread its own priority")
 def test_a_late_index_has_normal_priority_until_the_load_is_light():
     lines = subprocess.check_output([sys.executable, "-c", ROUNDS]).splitlines()

@@ -193,6 +193,7 @@ def test_onboarding_sends_only_what_a_file_changes(tmp_path):
         assert run(ONE.replace("LAPSED", "ISSUED"), LINK.replace(">ACTIVE", ">INACTIVE")) == [(name, "matched", "", 3)]
 
 
+@pytest.mark.slow
 def test_a_party_with_its_own_key_signs_before_it_gets_claims(tmp_path, p2pledger):
     def run(key):
         options = {"register": {lei("a"): key.public_key.hex()}, "accept_lapsed": True}

@@ -68,6 +68,7 @@ def send(office: Office, path: Path) -> list[dict]:
     return office.run("message", "in", path, "--as", "broker-1", "--json").values["lines"]
 
 
+@pytest.mark.slow
 def test_a_group_has_two_commits_and_few_round_trips(office: Office, monkeypatch) -> None:
     commits, transaction = [], Inbox._transaction
     monkeypatch.setattr(Inbox, "_transaction", lambda self: commits.append(self) or transaction(self))
@@ -125,10 +126,8 @@ def test_two_spellings_of_an_account_in_one_group_share_their_tx_id(office: Offi
     assert [(line["outcome"], line["code"]) for line in lines] == expected
 
 
-@pytest.mark.parametrize(
-    ("moment", "number"),
-    [pytest.param(*kill, marks=() if kill == ("within commit", 3) else pytest.mark.slow) for kill in KILLS],
-)
+@pytest.mark.slow
+@pytest.mark.parametrize(("moment", "number"), KILLS)
 def test_a_kill_at_any_step_loses_and_doubles_nothing(office: Office, cluster, moment: str, number: int) -> None:
     names = [f"K{KILLS.index((moment, number))}-{each}" for each in range(70)]
     path = bulk_file(office, *((name,) for name in names))

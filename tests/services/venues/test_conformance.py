@@ -142,6 +142,7 @@ async def gateway(path, change=lambda config: config):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_sound_gateway_passes_and_a_wrong_setting_is_named(cluster, tmp_path):
     for name, data in zip(("a.pem", "a.key"), self_signed("127.0.0.1"), strict=True):
         (tmp_path / name).write_bytes(data)

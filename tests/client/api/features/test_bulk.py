@@ -93,6 +93,7 @@ async def test_each_call_reads_the_keys_again():
         assert (refused.value.code, refused.value.where, requests["submit"]) == ("no_key", "item 2", 0)
 
 
+@pytest.mark.slow
 async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_path, monkeypatch):
     monkeypatch.setattr(bulk, "_OF_ITEMS", bulk._Groups(size=10, in_flight=1))
     items = [transfer_call(once=f"T-{at % 28}") for at in range(30)] + [transfer_call(once="T-27")]

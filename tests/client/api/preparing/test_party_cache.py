@@ -108,6 +108,7 @@ async def test_lookups_agree_with_the_whole_directory(tmp_path, views, closed):
         assert not views["directory"]
 
 
+@pytest.mark.slow
 async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p2pledger):
     async with Cluster(["VENUE-A"], seed=7, directory=tmp_path / "net", index=True, processes=False) as cluster:
         ledger, fund = await cluster.ledger(), await add_investors(cluster)

@@ -173,6 +173,7 @@ async def test_a_call_signs_with_the_present_keys_or_sends_nothing(tmp_path):
         assert await bonds(other, "broker-2") == before + 3
 
 
+@pytest.mark.slow
 async def test_payments_follow_a_recovery():
     async with local_cluster() as cluster:
         key = new_key()
