@@ -38,7 +38,7 @@ const struct p2l_calendar *p2l_calendar_find(struct p2l_calendars *calendars, co
                                              struct p2l_span name);
 void p2l_calendars_free(struct p2l_calendars *calendars);
 
-/* Whether a day was closed at short notice. Python postpones the instructions of such a day (settlement/closures.py). */
+/* Whether a day was closed at short notice. Python postpones the instructions of such a day (timing/closures.py). */
 int p2l_calendar_is_closed(const struct p2l_calendar *calendar, int64_t day);
 int64_t p2l_calendar_day_of(const struct p2l_calendar *calendar, uint64_t time_ms);
 int64_t p2l_calendar_business_day_from(const struct p2l_calendar *calendar, int64_t day);

@@ -1,4 +1,4 @@
-/* Tells a trade's charges from its principal legs (charges.c), as in settlement/charges.py. */
+/* Tells a trade's charges from its principal legs (charges.c), as in settlement/legs/charges.py. */
 
 #ifndef P2L_CHARGES_H
 #define P2L_CHARGES_H

@@ -1,4 +1,4 @@
-/* Firms match, not accounts (firms.c), as in matching/firms.py. A function returns 0 to leave the case to Python. */
+/* Firms match, not accounts (firms.c), as in search/firms.py. A function returns 0 to leave the case to Python. */
 
 #ifndef P2L_FIRMS_H
 #define P2L_FIRMS_H

@@ -375,7 +375,7 @@ static uint64_t first_attempt_ms(const struct p2l_dealings *dealings, const stru
                                                    row->affirmed == row->participants && row->holds == 0);
 }
 
-/* Brings a matched instruction's attempt forward after its last affirmation (settlement/real_time.py). */
+/* Brings a matched instruction's attempt forward after its last affirmation (timing/real_time.py). */
 static int advance_attempt(struct p2l_dealings *dealings, struct p2l_instruction *row)
 {
     const struct p2l_calendar *calendar;
@@ -424,7 +424,7 @@ static int join(struct p2l_dealings *dealings, const struct p2l_calendar *calend
            list_trade(dealings, head, tail);
 }
 
-/* require_able_to_trade in agreement.py. */
+/* require_able_to_trade in lifecycle/participants.py. */
 static int is_able_to_trade(const struct p2l_dealings *dealings, const struct p2l_instruction *row,
                             const struct p2l_leg *legs, int count)
 {
@@ -474,7 +474,7 @@ static uint64_t find_timeout(const struct p2l_dealings *dealings, const struct p
     return dealings->rules_version >= GATE_UNMATCHED_WAIT_IS_LIMITED && timeout_ms <= row->expires_ms ? timeout_ms : 0;
 }
 
-/* It waits until it expires or times out (entry/unmatched.py). */
+/* It waits until it expires or times out (lifecycle/expiry.py). */
 static int keep_waiting(struct p2l_dealings *dealings, struct p2l_instruction *row, const char *reason)
 {
     const uint64_t timeout_ms = find_timeout(dealings, row);

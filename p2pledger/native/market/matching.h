@@ -1,5 +1,5 @@
-/* How two instructions about one trade find each other (matching.c), as in matching/terms.py and
- * matching/match_index.py. */
+/* How two instructions about one trade find each other (matching.c), as in search/terms.py and
+ * search/match_index.py. */
 
 #ifndef P2L_MATCHING_H
 #define P2L_MATCHING_H

@@ -11,7 +11,7 @@ struct p2l_obstacle {
     int is_frozen;                  /* whether a freeze stops that leg */
 };
 
-/* Returns 1 if settle_instruction in settling.py is certain to refuse an agreed trade now, for this obstacle. It takes back
+/* Returns 1 if settle_instruction in finality.py is certain to refuse an agreed trade now, for this obstacle. It takes back
  * the open changes of the books. */
 int p2l_obstacle_find(struct p2l_dealings *dealings, const struct p2l_calendar *calendar, const struct p2l_instruction *row,
                       const struct p2l_leg *legs, int count, const struct p2l_funding *funding, struct p2l_obstacle *obstacle);

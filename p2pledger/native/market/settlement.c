@@ -136,7 +136,7 @@ static int check_venue(const struct p2l_dealings *dealings, const struct p2l_ins
     return P2L_REASON_OK;
 }
 
-/* _judged in settling.py. Of several refusals it may return another. */
+/* validate_senders in settling/validation.py. Of several refusals it may return another. */
 static int check_permitted(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const uint8_t *const makers[2],
                            const struct p2l_leg *legs, int leg_count, const struct gift *gifts, int gift_count)
 {

@@ -1,4 +1,4 @@
-/* The index by which a common reference finds its trade (trade_keys.c), as in matching/trade_keys.py. The core writes
+/* The index by which a common reference finds its trade (trade_keys.c), as in trade/trade_keys.py. The core writes
  * it, and leaves an instruction to Python if the index lists anything that concerns it. */
 
 #ifndef P2L_TRADE_KEYS_H

@@ -248,6 +248,7 @@ class Gate(Enum):
 
     DEADLINES = 10, "A transaction can expire at a time instead of a height."
     SPLITS_OUTWAIT_CALLS = 10, "A split or stock dividend begins once the calls from its record date have expired."
+    LISTED_ACTIONS_ARE_COUNTED = 10, "The refusal at 32 listed actions of a security names that limit, and not 16."
 
     METERED_APPLICATIONS = (
         10,

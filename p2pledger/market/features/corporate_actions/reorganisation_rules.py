@@ -129,7 +129,8 @@ def announce_reorganisation(
     if terms.kind is ReorganisationKind.TENDER:
         holders.validate(books, block, asset, holder_of(books, terms.by), terms.units or 1)
     for each in securities_of(books, terms):
-        involve(books, each, identifier, record_ms, is_last=each == asset and terms.is_mandatory, supersedes=supersedes)
+        is_last = each == asset and terms.is_mandatory
+        involve(books, block, each, identifier, record_ms, is_last=is_last, supersedes=supersedes)
     days = terms.record_day, terms.record_day
     summary = AnnounceAction(terms.by, terms.salt, ActionKind.REORGANISATION, asset, 1, asset, 0, *days, terms.calendar)
     action = ActionRow(summary, record_ms, record_ms, record_ms)
@@ -192,7 +193,14 @@ def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, recor
 
 
 def involve(
-    books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False, supersedes: bool = False
+    books: Books,
+    block: BlockContext,
+    asset: bytes,
+    identifier: bytes,
+    record_ms: int,
+    *,
+    is_last: bool = False,
+    supersedes: bool = False,
 ) -> None:
     """Record that an action reorganises a security or pays in it.
 
@@ -201,8 +209,9 @@ def involve(
     listed = [each for each in involved_in(books, asset) if each != identifier]
     earlier = not_announced_for_later(books, asset, identifier, record_ms if supersedes else U64_MAX)
     others = {each: action for each, action in earlier.items() if action.status is not ActionStatus.WITHDRAWN}
-    has_room = len(others) < MAX_INVOLVED and len(listed) < _MAX_LISTED
-    _require(has_room, f"{MAX_INVOLVED} other actions involve {asset_text(asset)}")
+    _require(len(others) < MAX_INVOLVED, f"{MAX_INVOLVED} other actions involve {asset_text(asset)}")
+    named_limit = _MAX_LISTED if block.has(Gate.LISTED_ACTIONS_ARE_COUNTED) else MAX_INVOLVED
+    _require(len(listed) < _MAX_LISTED, f"{named_limit} other actions involve {asset_text(asset)}")
     for each, action in others.items():
         other = books.row(Reorganisation, Reorganisation.key(each))
         _require(not is_last or action.pay_ms < record_ms, f"action {each.hex()[:8]} must end first")

@@ -255,7 +255,7 @@ class AnnounceActionRule:
             require_unpooled(books, asset, "rights")
             if require_asset(books, asset).kind is AssetKind.MONEY and block.has(Gate.SEGREGATED_ASSETS):
                 require_no_pool_income(books, "rights on money")  # They would go to its keeper.
-            involve(books, operation.money, identifier, row.pay_ms)
+            involve(books, block, operation.money, identifier, row.pay_ms)
         announce(books, row)
         watch_ex_dates(books, block, asset)
 

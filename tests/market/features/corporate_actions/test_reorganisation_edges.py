@@ -80,6 +80,22 @@ def test_elections_together_keep_the_holder_limit_of_their_outturn(world, ending
 # Debts and other actions
 
 
+@pytest.mark.parametrize(("version", "limit"), [(9, 16), (10, 32)])
+def test_a_full_list_of_actions_names_its_limit(world, version, limit):
+    """A withdrawn action stays listed until its task has run in the next block."""
+    world.rules_version = version
+    tender = dated(world, terms_of(Kind.TENDER, outturn(CASH, "0.1")), 30)
+    *tenders, last = [replace(tender, salt=bytes([number] * 16)) for number in range(33)]
+    world.do(tenders[:16], "issuer", "csdc")
+    assert world.refuse("bad_action", last, "issuer", "csdc").startswith("16 other actions involve ")
+
+    replacing = [*(WithdrawAction(each.id) for each in tenders[:16]), *tenders[16:]]
+    transactions = replacing, [WithdrawAction(tenders[16].id)], [last]
+    outcome = world.outcome(world.signed(each, "issuer", "csdc") for each in transactions)
+    assert [receipt.reason.title for receipt in outcome.receipts()] == ["ok", "ok", "bad_action"]
+    assert outcome.rules[2].startswith(f"{limit} other actions involve ")
+
+
 def test_no_outturn_is_drawn_from_money_that_debts_reserve(world):
     """Dave may not hold the money, so the debt is not collected."""
     terms = announce(world, MANDATORY["cash_merger"])
