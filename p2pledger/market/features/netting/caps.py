@@ -12,7 +12,7 @@ from p2pledger.market.features.netting.cycles import Cycle
 from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.settlement.queue.listing import enqueue
 from p2pledger.market.features.settlement.queue.rows import WaitForRoom
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.settling.attempts import attempt_gross
 from p2pledger.market.features.settlement.settling.waking import as_of_pass
 from p2pledger.market.features.settlement.trade.obstacles import OVER_CAP, CapRefused, short_leg_of
@@ -23,7 +23,7 @@ from p2pledger.primitives.names import AssetKind
 
 
 def attempt_with_credit(
-    market: MarketRow, books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
+    market: MarketRow, books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow
 ) -> Refused | None:
     """Try to settle a trade gross, or else against the caps. On failure, write nothing and return its real obstacle.
 
@@ -60,7 +60,7 @@ def requeue_capped_page(books: Books, block: BlockContext, reference: bytes) -> 
         row = require_instruction(books, entry.instruction)
         now = as_of_pass(books, block, row.calendar, under_way)
         trade, market = (
-            PrincipalTrade(entry.instruction, row, legs_of(books, entry.instruction)),
+            PrincipalTrade(TradeId(entry.instruction), row, legs_of(books, entry.instruction)),
             market_of(books, row.calendar),
         )
         if market is not None and has_room(Cycle(books, now, market), trade):

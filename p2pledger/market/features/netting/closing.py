@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Moment,
+    TradeId,
     legs_of,
     require_instruction,
 )
@@ -92,7 +93,7 @@ def settle_or_net(books: Books, block: BlockContext, reference: bytes) -> int:
             begin_closing(cycle, row.due_ms)
         return _advance(cycle)
     if market.mode is NettingMode.CASH:
-        trade = PrincipalTrade(reference, moved_on(books, row), legs_of(books, reference))
+        trade = PrincipalTrade(TradeId(reference), moved_on(books, row), legs_of(books, reference))
         cycle.block = as_of_cut_off(books, block, market.name, row.due_ms)
         if close_out(books, block, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
@@ -337,7 +338,7 @@ def _confirm(cycle: Cycle) -> None:
         _collect_charges(cycle)
         return
     for key, entry in page:
-        identifier = key[29:61]
+        identifier = TradeId(key[29:61])
         row, legs = require_instruction(books, identifier), legs_of(books, identifier)
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)

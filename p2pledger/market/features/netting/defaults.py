@@ -48,6 +48,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     Moment,
     Processing,
+    TradeId,
     legs_of,
 )
 from p2pledger.market.holdings.due import Due, DueKind
@@ -91,7 +92,7 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> PrincipalT
     row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open or row.is_locked or calendar_key(row.calendar) != market.id:
         return None
-    return PrincipalTrade(identifier, row, legs_of(books, identifier))
+    return PrincipalTrade(TradeId(identifier), row, legs_of(books, identifier))
 
 
 def close_out(

@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     LegRow,
     Processing,
+    TradeId,
     expiry_ms,
     legs_of,
     require_instruction,
@@ -352,7 +353,7 @@ def review_guarantee(books: Books, block: BlockContext, reference: bytes) -> int
     account = account_facing(market, legs)
     if account is None or books.row(Guarantee, Guarantee.key(market.id, account, reference)) is None:
         return 1
-    if _review(books, block, market, account, PrincipalTrade(reference, row, legs)):
+    if _review(books, block, market, account, PrincipalTrade(TradeId(reference), row, legs)):
         _schedule_review(books, block, market, account, reference)
     return len(legs)
 
@@ -362,7 +363,11 @@ def review_sides(books: Books, block: BlockContext, market: MarketRow, account: 
     for key, _ in list(islice(books.rows(Guarantee, Guarantee.prefix(market.id, account)), _MAX_REVIEWS)):
         side = key[49:]
         _review(
-            books, block, market, account, PrincipalTrade(side, require_instruction(books, side), legs_of(books, side))
+            books,
+            block,
+            market,
+            account,
+            PrincipalTrade(TradeId(side), require_instruction(books, side), legs_of(books, side)),
         )
 
 

@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Processing,
     Settlement,
+    TradeId,
     affirmation_key,
     leg_key,
     put_instruction,
@@ -52,7 +53,7 @@ MAX_NETTED_LEGS: Final = 32
 class PrincipalTrade(NamedTuple):
     """A principal instruction with its legs."""
 
-    identifier: bytes
+    identifier: TradeId
     row: InstructionRow
     legs: Sequence[LegRow]
 
@@ -169,6 +170,6 @@ def novate(
         pass_credit(books, trade.identifier, row, identifier, given)
         put_former_legs(books, identifier, _former_side(former, account, central))
         pass_consent(books, trade.identifier, row, account, identifier, account)
-        sides[account] = PrincipalTrade(identifier, side, legs)
+        sides[account] = PrincipalTrade(TradeId(identifier), side, legs)
     close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)
     return sides

@@ -26,7 +26,7 @@ from p2pledger.market.features.netting.admission import enter, novate_in, withdr
 from p2pledger.market.features.netting.cycles import Cycle, Entry, Phase, effect_of, rank_of
 from p2pledger.market.features.netting.novation import PrincipalTrade, has_guarantee
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.rows import legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import TradeId, legs_of, require_instruction
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
@@ -63,7 +63,7 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     A guaranteed trade is novated first, so that only this account's side is removed. Otherwise it is the whole trade.
     """
     books, entry = cycle.books, cycle.entry(rank)
-    trade = PrincipalTrade(rank[8:], require_instruction(books, rank[8:]), legs_of(books, rank[8:]))
+    trade = PrincipalTrade(TradeId(rank[8:]), require_instruction(books, rank[8:]), legs_of(books, rank[8:]))
     if not has_guarantee(books, cycle.market, trade):
         return rank
     mark, before = books.savepoint(), cycle.row

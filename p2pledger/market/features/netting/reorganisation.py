@@ -25,7 +25,7 @@ from p2pledger.market.features.netting.guarantees import (
 )
 from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.netting.replacement import replacement_cost
-from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import Processing, TradeId, legs_of, require_instruction
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
@@ -72,7 +72,7 @@ def _release_cancelled(books: Books, block: BlockContext, change: Change, key: b
         cost = None
         if block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
             prices = Prices(books, market, require_action(books, change.id).record_ms - 1, block.rules_version)
-            side = PrincipalTrade(key[49:], require_instruction(books, key[49:]), legs_of(books, key[49:]))
+            side = PrincipalTrade(TradeId(key[49:]), require_instruction(books, key[49:]), legs_of(books, key[49:]))
             cost = replacement_cost(books, prices, side, account)
         cost = row.cost if cost is None else cost
         if cost := cost - release_side(books, block, market, account, key[49:], cost):

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, IntEnum, StrEnum
 from functools import lru_cache
-from typing import Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final, NewType
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table, TableRow
@@ -40,6 +40,13 @@ from p2pledger.primitives.market.instructions import (
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.matching import ALLOCATED, BOOKED_BY_FIRMS, IN_DOUBT, NOVATED, SUPERSEDED
 from p2pledger.primitives.schema.schemas import since
+
+AccountId = NewType("AccountId", bytes)
+FirmId = NewType("FirmId", bytes)
+"""The party that holds an account. Between two accounts of one firm, each account stands for itself."""
+AssetId = NewType("AssetId", bytes)
+TradeId = NewType("TradeId", bytes)
+"""The identifier of a trade's principal instruction, or of an instruction that has not matched."""
 
 RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""
@@ -371,10 +378,12 @@ def require_instruction(books: Books, identifier: bytes) -> InstructionRow:
     return row
 
 
-def principal_of(books: Books, identifier: bytes) -> tuple[bytes, InstructionRow]:
+def principal_of(books: Books, identifier: bytes) -> tuple[TradeId, InstructionRow]:
     """Return (identifier, row) of an instruction's principal: itself, or the instruction that it was matched with."""
     row = require_instruction(books, identifier)
-    return (identifier, row) if row.is_principal else (row.pair, require_instruction(books, row.pair))
+    if row.is_principal:
+        return TradeId(identifier), row
+    return TradeId(row.pair), require_instruction(books, row.pair)
 
 
 def reference_of_side(

@@ -20,6 +20,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
     Situation,
+    TradeId,
     affirmation_key,
     legs_of,
     participants_of,
@@ -28,7 +29,7 @@ from p2pledger.market.features.settlement.rows import (
     require_revocable,
     split_identifiers,
 )
-from p2pledger.market.features.settlement.trade.record import Participation, TradeId, load_participation
+from p2pledger.market.features.settlement.trade.record import Participation, load_participation
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace

@@ -31,7 +31,7 @@ from p2pledger.market.features.settlement.queue.listing import (
 )
 from p2pledger.market.features.settlement.queue.rows import free_units
 from p2pledger.market.features.settlement.queue.turns import after_cycle_ms
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, with_due
 from p2pledger.market.features.settlement.settling.attempts import attempt_gross
 from p2pledger.market.features.settlement.timing.settings import open_day
 from p2pledger.market.features.settlement.trade.obstacles import Obstacle, iso_reason_of, short_leg_of, unfunded_leg_of
@@ -75,7 +75,7 @@ def may_settle_gross(books: Books, market: MarketRow, accounts: set[bytes]) -> b
 
 
 def retry_between_cycles(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, market: MarketRow
 ) -> int:
     """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
     accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}

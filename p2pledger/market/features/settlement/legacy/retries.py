@@ -9,7 +9,7 @@ from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.fails.penalties import note_fail
 from p2pledger.market.features.settlement.legacy.queueing import may_settle_gross
 from p2pledger.market.features.settlement.legacy.waiting import MAX_SAMPLED, keep_waiting, queue_heads, wait_for_units
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, put_instruction, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, put_instruction, with_due
 from p2pledger.market.features.settlement.settling.finality import settle_instruction
 from p2pledger.market.features.settlement.trade.obstacles import short_leg_of
 from p2pledger.market.features.settlement.upgrades.retry_lists import Waiting, holding_id
@@ -69,7 +69,7 @@ def _retry(books: Books, block: BlockContext, identifier: bytes) -> int:
         # A RECYCLE task would close a cycle. A gross shortfall blames nobody, since only nets need funding here.
         mark = books.savepoint()
         try:
-            settle_instruction(books, block, identifier, row, 0)
+            settle_instruction(books, block, TradeId(identifier), row, 0)
         except Refused as refusal:
             books.roll_back_to(mark)
             attempted = replace(block, time_ms=block.as_of_ms)

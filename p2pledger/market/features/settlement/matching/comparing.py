@@ -9,9 +9,9 @@ from typing import NamedTuple
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.legs.charges import charges_of, label_charges, principal_legs
-from p2pledger.market.features.settlement.rows import LegRow, legs_of
+from p2pledger.market.features.settlement.rows import AssetId, FirmId, LegRow, legs_of
 from p2pledger.market.features.settlement.trade.parts import Pieces
-from p2pledger.market.features.settlement.trade.record import AssetId, FirmId, TradeRecord, firm_of
+from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of
 from p2pledger.market.features.settlement.trade.trade_keys import BOTH_FIRMS, TradeKey, charge
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK

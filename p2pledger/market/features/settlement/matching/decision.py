@@ -34,9 +34,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched, TradeId
 from p2pledger.market.features.settlement.trade.parts import is_live
-from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord, firm_of, load_trade
+from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, load_trade
 from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     BOTH_FIRMS,

@@ -17,6 +17,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     Situation,
+    TradeId,
     affirmation_key,
     legs_of,
     participants_of,
@@ -30,7 +31,7 @@ from p2pledger.market.features.settlement.search.firms import restate
 from p2pledger.market.features.settlement.timing.real_time import with_agreed_attempt
 from p2pledger.market.features.settlement.trade.added_charges import add_charges
 from p2pledger.market.features.settlement.trade.parts import is_live, pass_consent
-from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord
+from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     UNBOOKED,

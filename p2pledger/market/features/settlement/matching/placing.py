@@ -36,6 +36,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     IsoReason,
+    TradeId,
     affirmation_key,
     participants_of,
     put_instruction,
@@ -46,7 +47,7 @@ from p2pledger.market.features.settlement.search.firms import with_clients, with
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.trade.added_charges import require_permitted_charges
-from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord, record_of
+from p2pledger.market.features.settlement.trade.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     SIDE,
     KeyedInstruction,

@@ -48,6 +48,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    TradeId,
     affirmation_key,
     leg_key,
     legs_of,
@@ -62,7 +63,7 @@ from p2pledger.market.features.settlement.trade.added_charges import (
     require_permitted_charges,
 )
 from p2pledger.market.features.settlement.trade.parts import Pieces, allocations_of, is_live, pass_consent
-from p2pledger.market.features.settlement.trade.record import TradeId, TradeRecord, load_trade, record_of
+from p2pledger.market.features.settlement.trade.record import TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     MAX_CANDIDATES,
     SIDE,

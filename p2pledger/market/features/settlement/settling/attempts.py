@@ -29,7 +29,7 @@ from p2pledger.market.features.settlement.actions.transformation import with_red
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.queue.floods import defer_refused
 from p2pledger.market.features.settlement.queue.pauses import pause_after_part
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.settling.failing import RecordFailure, mark_failing
 from p2pledger.market.features.settlement.settling.finality import settle_instruction, settle_part
 from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on
@@ -41,11 +41,11 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
-type Attempt = Callable[[Books, BlockContext, bytes, InstructionRow], Refused | None]
+type Attempt = Callable[[Books, BlockContext, TradeId, InstructionRow], Refused | None]
 """Tries to settle an instruction. On failure it writes nothing, and returns the refusal."""
 
 
-def attempt_gross(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+def attempt_gross(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> Refused | None:
     """Try to settle an instruction. On failure, write nothing and return the refusal."""
     mark = books.savepoint()
     try:
@@ -62,15 +62,16 @@ def settle_due(
     books: Books, block: BlockContext, reference: bytes, record: RecordFailure, attempt: Attempt = attempt_gross
 ) -> int:
     """Scheduled task: one settlement attempt. The cost is the number of legs, and as many again for a part."""
-    stored = books.row(InstructionRow, reference)
+    identifier = TradeId(reference)
+    stored = books.row(InstructionRow, identifier)
     if stored is None or not stored.is_open or not stored.is_principal:
         return 1
-    if is_postponed(books, block, reference, stored):
+    if is_postponed(books, block, identifier, stored):
         return 1
-    row = moved_on(books, with_redemptions(books, block, reference, stored))
-    if (refusal := attempt(books, block, reference, row)) is None:
+    row = moved_on(books, with_redemptions(books, block, identifier, stored))
+    if (refusal := attempt(books, block, identifier, row)) is None:
         return row.leg_count
-    if row is stored and defer_refused(books, block, reference, row, refusal.reason, unfunded_leg_of(refusal)):
+    if row is stored and defer_refused(books, block, identifier, row, refusal.reason, unfunded_leg_of(refusal)):
         return 1  # It gives way in a flood of fails, and is tried again soon.
 
     # Delays are noted only after a failure, because the core settles without noting them.
@@ -81,18 +82,18 @@ def settle_due(
     has_more_time = row.expires_ms < block.time_ms <= later.expires_ms
     if block.cut_off_ms or has_more_time:
         row = later
-        if (refusal := attempt(books, block, reference, row)) is None:
+        if (refusal := attempt(books, block, identifier, row)) is None:
             return row.leg_count
 
     cost, rest = row.leg_count, replace(row, due_kind=0, due_ms=0)  # This task has left the queue.
-    if (earlier := _as_of_day_before_closure(books, block, reference, row)) is not None:
-        if (earlier_refusal := attempt(books, earlier, reference, row)) is None:
+    if (earlier := _as_of_day_before_closure(books, block, identifier, row)) is not None:
+        if (earlier_refusal := attempt(books, earlier, identifier, row)) is None:
             return cost
         was_only_short = short_leg_of(refusal) is None and short_leg_of(earlier_refusal) is not None
         may_settle_part = was_only_short and not row.is_locked and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
-        if may_settle_part and _settle_greatest_part(books, earlier, reference, rest):
-            cost, rest = 2 * cost, require_instruction(books, reference)
-    return cost + fail_after_part(books, block, reference, rest, refusal, record, attempt)
+        if may_settle_part and _settle_greatest_part(books, earlier, identifier, rest):
+            cost, rest = 2 * cost, require_instruction(books, identifier)
+    return cost + fail_after_part(books, block, identifier, rest, refusal, record, attempt)
 
 
 def _with_lost_time(books: Books, block: BlockContext, row: InstructionRow) -> InstructionRow:
@@ -105,7 +106,7 @@ def _with_lost_time(books: Books, block: BlockContext, row: InstructionRow) -> I
 
 
 def _as_of_day_before_closure(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow
 ) -> BlockContext | None:
     """Return the context of a delayed trade's own cut-off, if the delay would carry the trade past a reorganisation.
 
@@ -136,7 +137,7 @@ def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
 def fail_after_part(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     refusal: Refused,
     record: RecordFailure,
@@ -156,7 +157,7 @@ def fail_after_part(
     return row.leg_count
 
 
-def _settle_greatest_part(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _settle_greatest_part(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
         return False
@@ -172,5 +173,5 @@ def _settle_greatest_part(books: Books, block: BlockContext, identifier: bytes, 
     return True
 
 
-def _first_deliverer(books: Books, identifier: bytes) -> bytes:
+def _first_deliverer(books: Books, identifier: TradeId) -> bytes:
     return principal_legs(legs_of(books, identifier))[0].giver

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     Processing,
     Settlement,
+    TradeId,
     legs_of,
     put_instruction,
     with_due,
@@ -45,14 +46,14 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
-type RecordFailure = Callable[[Books, BlockContext, bytes, InstructionRow, Refused, Obstacle | None], InstructionRow]
+type RecordFailure = Callable[[Books, BlockContext, TradeId, InstructionRow, Refused, Obstacle | None], InstructionRow]
 """``record_failure``, or its frozen predecessor."""
 
 
 def mark_failing(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     refusal: Refused,
     record: RecordFailure,
@@ -86,14 +87,14 @@ def mark_failing(
     put_instruction(books, identifier, row)
 
 
-def _cancel(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, why: str) -> None:
+def _cancel(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, why: str) -> None:
     terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, why)
 
 
 def record_failure(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     refusal: Refused,
     removal: Obstacle | None,
@@ -118,7 +119,7 @@ def record_failure(
 
 
 def _find_obstacle(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, refusal: Refused
 ) -> Obstacle:
     reason = iso_reason_of(refusal, is_locked=row.is_locked)
     number = None if row.is_locked else unfunded_leg_of(refusal)

@@ -15,6 +15,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Moment,
     Settlement,
+    TradeId,
     legs_of,
     put_instruction,
     require_instruction,
@@ -41,7 +42,7 @@ from p2pledger.primitives.frozen_records import replace
 def settle_instruction(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     operation: int,
     *,
@@ -70,7 +71,7 @@ def settle_instruction(
 
 
 def mark_settled(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Make an instruction final after all its legs have moved, and pay or owe its added charges. It never refuses."""
     mark_final(books, block, identifier, row, legs)
@@ -78,7 +79,7 @@ def mark_settled(
 
 
 def mark_final(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Note a settled instruction's market claims, remove its task, and write its row.
 
@@ -97,7 +98,7 @@ def mark_final(
 def settle_part(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     trade: SplittableTrade,
     quantity: int,
@@ -108,7 +109,7 @@ def settle_part(
     require_ready(block, row)
     # A limit on the size of a trade applies to the whole trade, not to the part.
     validate_senders(books, block, identifier, row, trade.legs)
-    part = cut_off_part(books, identifier, row, trade, quantity)
+    part = TradeId(cut_off_part(books, identifier, row, trade, quantity))
     books.report_entries.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
     settle_instruction(books, block, part, require_instruction(books, part), operation)
     note_part(books, block, identifier, row)

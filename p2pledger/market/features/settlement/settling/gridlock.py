@@ -30,7 +30,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     queued_trade,
 )
 from p2pledger.market.features.settlement.queue.serving import gives_way
-from p2pledger.market.features.settlement.rows import Moment, legs_of, require_instruction, with_due
+from p2pledger.market.features.settlement.rows import Moment, TradeId, legs_of, require_instruction, with_due
 from p2pledger.market.features.settlement.settling.finality import mark_settled
 from p2pledger.market.features.settlement.settling.locking import as_locked
 from p2pledger.market.features.settlement.settling.validation import validate_instruction
@@ -142,7 +142,7 @@ def _step_of(books: Books, block: BlockContext, identifier: bytes) -> DueStep | 
     def record() -> None:
         unscheduled = with_due(books, identifier, row, None, 0)
         locked = as_locked(books, unscheduled, block.as_of_ms, Moment(block.height, block.time_ms))
-        mark_settled(books, block, identifier, locked, legs)
+        mark_settled(books, block, TradeId(identifier), locked, legs)
 
     outturns, movements = outturn_assets(books, identifier, row, legs), []
     for _, leg in in_settlement_order(legs):
@@ -165,7 +165,7 @@ def _settle_group(books: Books, block: BlockContext, group: Sequence[DueStep]) -
     try:
         for step in group:
             row = require_instruction(books, step.id)
-            validate_instruction(books, block, row, legs_of(books, step.id), step.id)
+            validate_instruction(books, block, row, legs_of(books, step.id), TradeId(step.id))
             draw_commitments(books, block, step.id, row, 0)
         while unmoved := principal or charges:  # A rebate never funds a principal leg.
             if (at := _first_funded(books, block, unmoved)) is None:

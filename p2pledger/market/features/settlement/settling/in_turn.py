@@ -32,7 +32,7 @@ from p2pledger.market.features.settlement.queue.rows import QueuedTrade, Stopped
 from p2pledger.market.features.settlement.queue.serving import gives_way
 from p2pledger.market.features.settlement.queue.stopped import overtaken_holdings, recheck_before_ms, requeue_untried
 from p2pledger.market.features.settlement.queue.turns import is_contended, set_turn, wake_if_covered
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, require_instruction, with_due
 from p2pledger.market.features.settlement.settling.attempts import attempt_gross, fail_after_part
 from p2pledger.market.features.settlement.settling.failing import record_failure
 from p2pledger.market.features.settlement.settling.gridlock import resolve_gridlock
@@ -51,7 +51,7 @@ _STEPS_LENT: Final = 2
 """The steps that a trade adds to the queue that it joins, so that a busy holding's queue shrinks."""
 
 
-type RetryNetted = Callable[[Books, BlockContext, bytes, InstructionRow, MarketRow], int]
+type RetryNetted = Callable[[Books, BlockContext, TradeId, InstructionRow, MarketRow], int]
 """``retry_between_cycles``, or its frozen predecessor."""
 
 
@@ -113,7 +113,7 @@ def retry_queued(
     def attempt() -> int:
         market = market_of(books, row.calendar)
         if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
-            cost = retry_netted(books, carried, reference, row, market)
+            cost = retry_netted(books, carried, TradeId(reference), row, market)
             _wake_receivers(books, due_ms)
             return cost
         unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
@@ -181,7 +181,7 @@ def _wake_receivers(books: Books, due_ms: int) -> None:
 
 
 def retry_between_cycles(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, market: MarketRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, market: MarketRow
 ) -> int:
     """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
     accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}

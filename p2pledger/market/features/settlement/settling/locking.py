@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Moment,
     Settlement,
+    TradeId,
     legs_of,
     waiting_reason,
     with_due,
@@ -41,7 +42,7 @@ from p2pledger.primitives.frozen_records import replace
 
 
 def lock_instruction(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, operation: int
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, operation: int
 ) -> tuple[InstructionRow, list[LegRow]]:
     """Validate a trade and reserve its units. Return its row, unwritten, and its legs.
 
@@ -75,7 +76,7 @@ def lock_instruction(
 
 
 def _rehearse_delivery(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], operation: int
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow], operation: int
 ) -> None:
     """Let the guards check each leg now, and promise the units to their receivers.
 

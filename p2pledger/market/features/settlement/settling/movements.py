@@ -12,7 +12,7 @@ from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.features.settlement.legs.charges import in_settlement_order, legs_to_fund
-from p2pledger.market.features.settlement.rows import LegRow, legs_of
+from p2pledger.market.features.settlement.rows import LegRow, TradeId, legs_of
 from p2pledger.market.features.settlement.trade.added_charges import owe_charge
 from p2pledger.market.features.settlement.trade.obstacles import LegRefused
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
@@ -23,7 +23,9 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
 
 
-def reserve_legs(books: Books, block: BlockContext, identifier: bytes, legs: Sequence[LegRow], operation: int) -> None:
+def reserve_legs(
+    books: Books, block: BlockContext, identifier: TradeId, legs: Sequence[LegRow], operation: int
+) -> None:
     """Reserve the units to deliver, once for each deliverer and asset. A refusal names the short leg."""
     funded = legs_to_fund(legs)
     principal = {index: leg for index, leg in funded.items() if not leg.is_charge}
@@ -40,7 +42,7 @@ def reserve_legs(books: Books, block: BlockContext, identifier: bytes, legs: Seq
 
 
 def _reserve_by_deliverer(
-    books: Books, block: BlockContext, identifier: bytes, legs: Mapping[int, LegRow], operation: int
+    books: Books, block: BlockContext, identifier: TradeId, legs: Mapping[int, LegRow], operation: int
 ) -> None:
     spot = Spot(Bucket.SETTLING, identifier)
     given: dict[tuple[bytes, bytes], list[int]] = {}
@@ -68,7 +70,7 @@ def _short_leg(books: Books, legs: Mapping[int, LegRow], indexes: Sequence[int])
 def move_legs(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     legs: Sequence[LegRow],
     cause: Cause,
     operation: int,
@@ -111,12 +113,12 @@ def _reserve_proceeds(books: Books, block: BlockContext, spot: Spot, charge: Leg
     return missing - amount
 
 
-def is_fully_reserved(books: Books, identifier: bytes) -> bool:
+def is_fully_reserved(books: Books, identifier: TradeId) -> bool:
     """Return whether a locked trade still has its units. Only a regulatory order can take them."""
     return all(amount <= there for amount, there in _reserved(books, identifier).values())
 
 
-def return_reserved(books: Books, block: BlockContext, identifier: bytes) -> None:
+def return_reserved(books: Books, block: BlockContext, identifier: TradeId) -> None:
     """Return the remaining reserved units to their owners. No regulatory order prevents that."""
     spot = Spot(Bucket.SETTLING, identifier)
     for (deliverer, asset), (_, there) in _reserved(books, identifier).items():
@@ -126,7 +128,7 @@ def return_reserved(books: Books, block: BlockContext, identifier: bytes) -> Non
         holders.withdraw(books, leg.asset, leg.taker, leg.amount)
 
 
-def _reserved(books: Books, identifier: bytes) -> dict[tuple[bytes, bytes], tuple[int, int]]:
+def _reserved(books: Books, identifier: TradeId) -> dict[tuple[bytes, bytes], tuple[int, int]]:
     """Return the amount of the principal legs and the amount reserved, by (deliverer, asset)."""
     moved: dict[tuple[bytes, bytes], int] = {}
     for leg in legs_of(books, identifier):

@@ -11,6 +11,7 @@ The balances and the assets' holder rules are checked when the units move (``mar
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import holders, permissions
@@ -26,6 +27,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    TradeId,
     accounts_in,
     require_instruction,
     require_open,
@@ -39,9 +41,11 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
+_UNKNOWN: Final = TradeId(bytes(32))
+
 
 def validate_instruction(
-    books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: bytes = bytes(32)
+    books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: TradeId = _UNKNOWN
 ) -> bool:
     """Raise Refused unless the instruction may settle now, ignoring holdings. Return whether any guard applies.
 
@@ -84,7 +88,7 @@ def require_opened(block: BlockContext, calendar: str, settle_from_ms: int) -> N
 
 
 def validate_senders(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow]
 ) -> bool:
     """Check the venue, and the permissions of senders and deliverers. Return whether a guard must see the legs move.
 

@@ -10,15 +10,16 @@ Both are snapshots, so a later write does not show in them. ``rows.py`` has the 
 
 from __future__ import annotations
 
-from typing import NewType
-
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.rows import (
+    AccountId,
     AffirmationRow,
+    FirmId,
     InstructionRow,
     LegRow,
+    TradeId,
     affirmation_key,
     legs_of,
     principal_of,
@@ -26,13 +27,6 @@ from p2pledger.market.features.settlement.rows import (
     require_participant,
 )
 from p2pledger.primitives.deferred import dataclass
-
-AccountId = NewType("AccountId", bytes)
-FirmId = NewType("FirmId", bytes)
-"""The party that holds an account. Between two accounts of one firm, each account stands for itself."""
-AssetId = NewType("AssetId", bytes)
-TradeId = NewType("TradeId", bytes)
-"""The identifier of a trade's principal instruction, or of an instruction that has not matched."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,4 +96,4 @@ def load_participation(books: Books, instruction: bytes, account: bytes) -> Part
     Refuse with ``unknown_instruction``, ``retired`` or ``not_a_participant``.
     """
     trade, row = principal_of(books, instruction)
-    return Participation(TradeId(trade), row, AccountId(account), require_participant(books, trade, account))
+    return Participation(trade, row, AccountId(account), require_participant(books, trade, account))
