@@ -251,7 +251,7 @@ def test_every_reason_that_can_stand_in_a_receipt_is_met_here_or_in_the_tests_of
 def test_every_operation_has_a_rule_with_the_same_headings() -> None:
     assert set(RULES) == set(tx.OPERATIONS.values())
     for rule in RULES.values():
-        headings = re.findall(r"^(\w+(?: by| may)?) {2,}\S", cleandoc(type(rule).__doc__), re.MULTILINE)
+        headings = re.findall(r"^(\w+(?: by| may)?) {2,}\S", cleandoc(rule.__doc__), re.MULTILINE)
         assert headings == ["who may", "signed by", "needs", "changes", "refuses"]
 
 
