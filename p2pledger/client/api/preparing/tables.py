@@ -34,6 +34,7 @@ _MISSING_TYPES: Final = ("NoneType", "NAType", "NaTType")
 def read_columns(table: Any, constants: Mapping[str, CellInput]) -> dict[str, list[Any]]:
     """Return a table's columns, and one for each constant. All have the same length. Raises InvalidInput."""
     if isinstance(table, Mapping):
+        _require_one_index(table)
         columns = {name: _listed(name, values) for name, values in table.items()}
     elif type(table).__name__ == "LazyFrame":
         raise InvalidInput("a LazyFrame has no rows yet", hint="Give table.collect()", code="bad_arguments")
@@ -54,6 +55,15 @@ def read_columns(table: Any, constants: Mapping[str, CellInput]) -> dict[str, li
     if twice := sorted(columns.keys() & given):
         raise InvalidInput(f"{twice[0]} is both a column and an argument", code="bad_arguments")
     return columns | {name: [value] * min(lengths) for name, value in given.items()}
+
+
+def _require_one_index(table: Mapping[str, Any]) -> None:
+    """Refuse pandas Series whose rows are in different orders. pandas would pair them by label, and not by position."""
+    indexes = [(name, each.index) for name, each in table.items() if hasattr(getattr(each, "index", None), "equals")]
+    for name, index in indexes[1:]:
+        if not index.equals(indexes[0][1]):
+            what = f"the Series {indexes[0][0]} and {name} have different indexes"
+            raise InvalidInput(what, hint="Give a DataFrame, which aligns them, or lists", code="bad_arguments")
 
 
 def _listed(name: str, values: Any) -> list[Any]:

@@ -11,6 +11,7 @@ import trio
 
 import p2pledger
 from p2pledger import Reason, aio, sync
+from p2pledger.client.api.preparing.tables import read_columns
 from p2pledger.primitives.errors import InvalidInput
 from tests.client.api.market_calls import BOND, CASH, bonds, local_cluster, register, requests_of
 from tests.client.api.side_tables import CALENDAR, SHARED, TODAY, both_sides, market, sale, settles, signed_of
@@ -114,6 +115,14 @@ async def test_a_bad_table_is_reported_before_anything_is_sent():
             with pytest.raises(InvalidInput, match=text):
                 await ledger.enter_sides(table, **SHARED)
         assert await ledger.enter_sides([], **SHARED) == []
+
+
+@pytest.mark.slow
+def test_series_in_different_orders_are_not_paired_by_position():
+    references = pytest.importorskip("pandas").Series(["B", "A"])
+    assert read_columns({"a": references, "b": references, "c": [1, 2]}, {})["b"] == ["B", "A"]
+    with pytest.raises(InvalidInput, match="a and b have different indexes"):
+        read_columns({"a": references, "b": references.sort_values()}, {})
 
 
 @pytest.mark.slow
