@@ -161,6 +161,7 @@ _ACCOUNT: Final = _group(
     "account",
     "Open accounts; positions, approvals, freezes and key recovery.",
     Entry("positions", "Show holdings by bucket, with their encumbrances.", "holdings.positions:positions"),
+    Entry("compare", "Compare a custodian's positions with the ledger.", "trading.comparing:compare"),
     Entry("follow", "Stream the events of an account.", "holdings.follow:follow"),
     Entry("look-through", "List the beneficial owners of an omnibus holding.", "holdings.positions:look_through"),
     _group(

@@ -436,7 +436,7 @@ column one value for all rows.
 | `reference`, `calendar`, `tolerance`, `venue`, `otc` | optional, as in [`instruct`](matching-rules.md) |
 
 - Amounts and tolerances are in whole units, as texts, integers or Decimals. A float is refused, so read a file with
-  `dtype=str`.
+  `dtype=str` and `keep_default_na=False`. Without the latter, pandas takes the texts `NA` and `NULL` for missing.
 - None, NaN, and empty or blank texts are missing values.
 - A bad cell or an unknown name raises `InvalidInput` with its row, before anything is sent.
 - A side that the ledger refuses does not affect the others.

@@ -6,7 +6,7 @@ import json
 import re
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -20,11 +20,37 @@ from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.services.importing import Format, Problem, ProblemGroup, Report, Sheet
+    from p2pledger.services.importing.drafting import Findings
 
 _PROGRESS_EVERY_S: Final = 1.0
 _MAX_DRAFTS_SHOWN: Final = 20
 _MAX_TOTALS_SHOWN: Final = 20
 _MAX_UNKNOWN_SHOWN: Final = 40
+
+DecimalOption = Annotated[
+    str, typer.Option("--decimal", metavar=".|,", help="The decimal separator, if the numbers are ambiguous.")
+]
+DatesOption = Annotated[
+    str,
+    typer.Option(
+        "--dates", metavar="dmy|mdy|ymd", help="The order of day, month and year, if the dates are ambiguous."
+    ),
+]
+EncodingOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--encoding",
+        metavar="[FILE=]NAME",
+        help="The encoding of CSV files that are not Unicode, such as gb18030, or of one file; may be repeated.",
+    ),
+]
+IgnoreOption = Annotated[
+    list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to ignore; may be repeated.")
+]
+HiddenOption = Annotated[
+    str,
+    typer.Option("--hidden", metavar="read|skip", help="Hidden sheets and struck rows; skip also drops hidden rows."),
+]
 
 
 @command
@@ -41,26 +67,10 @@ def import_files(
     sample: Annotated[
         Path | None, typer.Option("--sample", metavar="PATH", help="Write sample tables: to NAME.xlsx or a folder.")
     ] = None,
-    decimal: Annotated[
-        str, typer.Option("--decimal", metavar=".|,", help="The decimal separator, if the numbers are ambiguous.")
-    ] = "",
-    dates: Annotated[
-        str,
-        typer.Option(
-            "--dates", metavar="dmy|mdy|ymd", help="The order of day, month and year, if the dates are ambiguous."
-        ),
-    ] = "",
-    encoding: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--encoding",
-            metavar="[FILE=]NAME",
-            help="The encoding of CSV files that are not Unicode, such as gb18030, or of one file; may be repeated.",
-        ),
-    ] = None,
-    ignore: Annotated[
-        list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to ignore; may be repeated.")
-    ] = None,
+    decimal: DecimalOption = "",
+    dates: DatesOption = "",
+    encoding: EncodingOption = None,
+    ignore: IgnoreOption = None,
     mapping: Annotated[
         Path | None,
         typer.Option("--mapping", metavar="FILE", help="How to read the files. A dry run drafts one that is missing."),
@@ -68,15 +78,13 @@ def import_files(
     party: Annotated[
         str, typer.Option("--party", metavar="NAME", help="Whose blotter it is; only that firm's sides enter.")
     ] = "",
+    counterparty: Annotated[
+        str, typer.Option("--counterparty", metavar="NAME", help="The other firm, if the rows do not name it.")
+    ] = "",
     zone: Annotated[
         str, typer.Option("--zone", metavar="ZONE", help="The time zone in which timestamps become dates.")
     ] = "",
-    hidden: Annotated[
-        str,
-        typer.Option(
-            "--hidden", metavar="read|skip", help="Hidden sheets and struck rows; skip also drops hidden rows."
-        ),
-    ] = "",
+    hidden: HiddenOption = "",
     correct: Annotated[
         bool, typer.Option("--correct", help="Correct each side, or rebook each trade, whose row has changed.")
     ] = False,
@@ -124,7 +132,6 @@ def import_files(
               p2pledger import blotter.xlsx --party broker-1 --dry-run --mapping blotter.toml
               p2pledger import corrected.xlsx --correct
     """
-    from p2pledger.engine.storage.files import write_new_outputs
     from p2pledger.services import importing
 
     if template or sample:
@@ -133,72 +140,97 @@ def import_files(
         _write(template, sample, sending.as_json)
         return
     draft = mapping if mapping and dry_run and not show and not mapping.exists() else None
-    format = importing.Format.load(mapping) if mapping and not draft else importing.Format()
-    pairs = [each.rpartition("=")[::2] for each in encoding or ()]
-    if len(encodings := dict(pairs)) < len(set(pairs)):
-        hint = "Name each file's own, as in --encoding trades.csv=gb18030"
-        raise InvalidInput("--encoding gives two encodings for the same files", hint=hint, code="usage")
-    given = {
-        "decimal": decimal,
-        "dates": dates,
-        "encoding": encodings.pop("", ""),
-        "encodings": {**format.encodings, **encodings},
-        "zone": zone,
-        "hidden": hidden,
-        "own_side": own_side,
-    }
-    changes: dict[str, Any] = {key: value for key, value in given.items() if value}
-    stated = {"party": party, "place_of_trade": place_of_trade}
-    defaults = {**format.defaults, **{name: text for name, text in stated.items() if text}}
-    format = replace(format, ignore=(*format.ignore, *(ignore or ())), defaults=defaults, **changes)
+    defaults = {"party": party, "counterparty": counterparty, "place_of_trade": place_of_trade}
+    settings = {"decimal": decimal, "dates": dates, "zone": zone, "hidden": hidden, "own_side": own_side}
+    format = load_format(None if draft else mapping, encoding, ignore, defaults, **settings)
     if show:
         if sending.as_json:
             raise InvalidInput("--show prints a JSON object for each row", hint="Leave --json out", code="usage")
         _show(files or [], format, all_problems)
         return
-    report = importing.import_market_sync(
-        files or [],
-        sending.directory,
-        dry_run=dry_run,
-        format=format,
-        node=sending.node,
-        timeout_s=sending.timeout,
-        progress=Progress(),
-        on_problem=print if all_problems and not sending.as_json else lambda problem: None,
-        correct=correct,
-        reverse=reverse,
-        separate=separate or (),
-        partial=is_partial,
-    )
+
+    def run(format: Format) -> Report:
+        return importing.import_market_sync(
+            files or [],
+            sending.directory,
+            dry_run=dry_run,
+            format=format,
+            node=sending.node,
+            timeout_s=sending.timeout,
+            progress=(lambda *_: None) if draft else Progress(),
+            on_problem=print if all_problems and not (sending.as_json or draft) else lambda problem: None,
+            correct=correct,
+            reverse=reverse,
+            separate=separate or (),
+            partial=is_partial,
+        )
+
+    report = write_draft(draft, run, format) if draft else run(format)
+    for warning in report.warnings if draft else ():
+        echo(f"warning: {warning}")
     if sending.as_json:
         values = asdict(report)
         values["breaks"] = [
             {**asdict(each), "expected": f"{each.expected:f}", "actual": f"{each.actual:f}"} for each in report.breaks
         ]
-        for sheet in values["sheets"]:
-            sheet["totals"] = {asset: f"{total:f}" for asset, total in sheet["totals"].items()}
+        values["sheets"] = list(map(sheet_values, report.sheets))
         emit("p2pledger.import/1", {"ok": report.ok, "is_complete": report.is_complete, **values})
     else:
-        if not all_problems:
-            _print_groups(report.problem_groups, report.problem_count, print)
+        if draft or not all_problems:
+            print_groups(report.problem_groups, report.problem_count, print)
         _print(report)
         if report.has_sides and report.trades.get("pending") and not dry_run:
             echo("A trade settles once both sides agree. 'p2pledger instruction breaks WHO' lists those that differ.")
     has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
-    if draft:
-        text = importing.draft_mapping(report, format)
-        write_new_outputs({draft: text.encode()})
-        step = 'replace each "?" in it' if '"?"' in text else "set what applies in it"
-        if "# proposed" in text:
-            step += ', check the lines marked "proposed"'
-        if not report.sheets:
-            step = "no header could be read. Delete the draft, fix the problem above"
-        is_ready = report.is_valid and not has_unknown
-        echo(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
-    elif not mapping and (has_unknown or any(each.missing for each in report.sheets)):
+    if not mapping and (has_unknown or any(each.missing or each.proposed_settings for each in report.sheets)):
         echo("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
     if not report.ok or _must_run_again(report):
         raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)
+
+
+def load_format(
+    mapping: Path | None,
+    encoding: Sequence[str] | None,
+    ignore: Sequence[str] | None,
+    defaults: Mapping[str, str],
+    **settings: Any,
+) -> Format:
+    """Return the format of a mapping file, with the options that are given in place of its settings."""
+    from p2pledger.services.importing import Format
+
+    format = Format.load(mapping) if mapping else Format()
+    pairs = [each.rpartition("=")[::2] for each in encoding or ()]
+    if len(encodings := dict(pairs)) < len(set(pairs)):
+        hint = "Name each file's own, as in --encoding trades.csv=gb18030"
+        raise InvalidInput("--encoding gives two encodings for the same files", hint=hint, code="usage")
+    settings |= {"encoding": encodings.pop("", ""), "encodings": {**format.encodings, **encodings}}
+    return replace(
+        format,
+        ignore=(*format.ignore, *(ignore or ())),
+        defaults={**format.defaults, **{name: text for name, text in defaults.items() if text}},
+        **{key: value for key, value in settings.items() if value},
+    )
+
+
+def write_draft[T: Findings](path: Path, run: Callable[[Format], T], format: Format) -> T:
+    """Draft a mapping, and return the result of a run with it."""
+    from p2pledger.engine.storage.files import write_new_outputs
+    from p2pledger.services.importing.drafting import try_draft
+
+    text, result = try_draft(run, format)
+    write_new_outputs({path: text.encode()})
+    steps = ['check the lines marked "proposed"'] * ("# proposed" in text)
+    if not result.sheets:
+        steps = ["no header could be read. Delete the draft, fix the problem below, and run this command again"]
+    elif result.problem_groups:
+        steps = ['replace each "?" in it' if '"?"' in text else "set what applies in it", *steps]
+        steps.append("and run this command again")
+    echo(f"drafted {path}: {', '.join(steps) or 'it needs no change'}")
+    return result
+
+
+def sheet_values(sheet: Sheet) -> dict[str, Any]:
+    return {**asdict(sheet), "totals": {asset: f"{total:f}" for asset, total in sheet.totals.items()}}
 
 
 def _must_run_again(report: Report) -> bool:
@@ -240,7 +272,7 @@ def _show(files: list[Path], format: Format, all_problems: bool) -> None:
 
     def print_rows() -> Iterator[Problem]:
         nonlocal count
-        for found in importing.read_rows(files, format, on_sheet=lambda sheet: _print_unseen(sheet, echo)):
+        for found in importing.read_rows(files, format, on_sheet=lambda sheet: print_unseen(sheet, echo)):
             if isinstance(found, importing.Problem):
                 count += 1
                 yield found
@@ -252,16 +284,18 @@ def _show(files: list[Path], format: Format, all_problems: bool) -> None:
             echo(str(problem))
     else:
         groups = group_problems(print_rows())
-        _print_groups(groups, count, echo)
+        print_groups(groups, count, echo)
     if count:
         raise SystemExit(ExitCode.USAGE)
 
 
-def _print_groups(groups: Sequence[ProblemGroup], count: int, write: Callable[[str], None]) -> None:
+def print_groups(
+    groups: Sequence[ProblemGroup], count: int, write: Callable[[str], None], *, has_option: bool = True
+) -> None:
     for group in groups:
         for line in str(group).split("\n"):
             write(line)
-    if hidden := count - sum(len(each.examples) for each in groups):
+    if has_option and (hidden := count - sum(len(each.examples) for each in groups)):
         write(f"--all-problems also prints the other {hidden:,}")
 
 
@@ -269,7 +303,7 @@ def _name(sheet: Sheet) -> str:
     return f"{sheet.file}, sheet {sheet.sheet}" if sheet.sheet else sheet.file
 
 
-def _print_unseen(sheet: Sheet, write: Callable[[str], None], heading: str = "") -> None:
+def print_unseen(sheet: Sheet, write: Callable[[str], None], heading: str = "") -> None:
     """Print the places where the imported values differ from those that a spreadsheet displays."""
     for title, lines in (("left out", "; ".join(sheet.left_out)), ("hidden, but read", sheet.hidden_rows)):
         if lines:
@@ -294,7 +328,9 @@ def _print_sheet(sheet: Sheet) -> None:
     for title, items in {"columns": read, **others, "totals": totals}.items():
         if items:
             print(escape_invisible(f"  {title}: {'; '.join(items)}"))
-    _print_unseen(sheet, print, "  ")
+    print_unseen(sheet, print, "  ")
+    for line in sheet.preview:
+        print(escape_invisible(f"  {line}"))
 
 
 def _print_discrepancies(report: Report) -> None:
@@ -312,7 +348,7 @@ def _print(report: Report) -> None:
         if report.is_dry_run and sheet.table:
             _print_sheet(sheet)
         else:
-            _print_unseen(sheet, print if report.is_dry_run else echo)
+            print_unseen(sheet, print if report.is_dry_run else echo)
     for kind, values in report.unknown.items() if report.is_dry_run else ():
         more = len(values[_MAX_UNKNOWN_SHOWN:])
         shown = "; ".join(values[:_MAX_UNKNOWN_SHOWN]) + f"; {more:,} more in --json" * bool(more)
@@ -338,13 +374,18 @@ def _print(report: Report) -> None:
         print(table(("your side", "of the trade already stated as"), pairs[:_MAX_DRAFTS_SHOWN]))
         if pairs[_MAX_DRAFTS_SHOWN:]:
             print("--json lists more")
-    if report.drafts:
-        drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
+    # An invited party signs its draft by accepting the invitation.
+    drafts = [
+        (id, "; ".join(names)) for id, names in report.drafts.items() if not report.invitations.keys() >= {*names}
+    ]
+    if drafts:
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))
         echo("Each signer runs 'p2pledger draft list WHO' and 'p2pledger draft sign ID WHO'. Then import again.")
     if report.invitations:
         print(table(("party", "invitation"), list(report.invitations.items())[:_MAX_DRAFTS_SHOWN]))
         echo("Send each new party its invitation. It accepts with 'p2pledger node join FILE', and needs no other step.")
+        if not drafts and any(each.waiting for each in report.tables.values()):
+            echo("Once they have accepted, import again for the rows that wait.")
     for request, count in report.approvals.items():
         print(f"in approval request {request}: {counted(count, 'step')}")
         echo(f"next: a colleague runs 'p2pledger account approval show {request[:16]}', then 'approve' or 'reject'")

@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from functools import lru_cache, partial
 from typing import Final
 
@@ -23,6 +23,7 @@ from p2pledger.services.importing.columns import Column
 from p2pledger.services.importing.mapping import UNDECIDED, VALUES_OF, Format
 from p2pledger.services.importing.saved_tables import decimal_marks, normalise_number_cell
 from p2pledger.services.importing.vocabulary import (
+    CANCELLATIONS,
     MINOR_UNITS,
     NO_UNIT,
     UNFILLED,
@@ -66,7 +67,11 @@ _LAST_SAFE_HOUR: Final = {"trade_date": 20, "settlement_date": 11}
 
 A later time may already be the next day for the sender: it could be in the local trading hours, or local midnight.
 """
-_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|NV|REF!|BEZUG!|VALUE!|WERT!|DIV/0!|NAME\?|NUM!|NULL!|SPILL!|CALC!|#+)")
+_SPREADSHEET_ERROR: Final = re.compile(
+    r"#(N/A( .*)?|NV|GETTING_DATA|DIV/0!|NAME\?|[A-ZÄÖÜ]{3,12}!|#+)|Err:5\d\d",
+)
+_RUN_TOGETHER: Final = re.compile(r"(\d\d)(\d\d)(20\d\d)", re.ASCII)
+_NEAR: Final = timedelta(14)
 _ROUNDED: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
 _MADE_A_DATE: Final = re.compile(r"\d\d?(?:-|\. )([A-Z][a-zä]{2})|([A-Z][a-zä]{2})[- ]\d\d", re.ASCII)
 _SAVED_NUMBER: Final = re.compile(r"\+?(\d+|[1-9]\d{0,2}(?:,\d{3})+)(?:[.,]00?)?", re.ASCII)
@@ -111,7 +116,13 @@ class Spelling:
         self._orders = Counter[str]()
         self._dotted_orders = Counter[str]()
         self._has_late_date_cell = False
+        self._text_days: set[str] = set()
         self._mark = self._order = ""
+
+    @property
+    def mark(self) -> str:
+        """The decimal separator after ``decide``; "" if no number shows it."""
+        return self._mark
 
     def observe_number(self, cell: Cell) -> None:
         if not isinstance(cell, str) or cell.isdecimal():
@@ -126,6 +137,7 @@ class Spelling:
             self._has_late_date_cell |= cell[0] == "date" and cell[1][8:10] > "12"
         elif len(readings := _moment(cell[: _MAX_DATE_LENGTH + 1])[0]) == 1 and "" not in readings:
             self._orders.update(readings.keys())
+            self._text_days.update(readings.values())
             if _DOTTED.search(cell):
                 self._dotted_orders.update(readings.keys())
 
@@ -210,6 +222,10 @@ class Spelling:
         text, kind = cell[1] if is_flag else self._untyped(cell), VALUES_OF.get(column.name, "")
         values = self._values.get(kind, {})
         key = match_value(values, text) if column.kind == "word" else normalise_value(text)
+        if kind == "side" and key and CANCELLATIONS.search(text) and not CANCELLATIONS.search(key):
+            raise UnknownValue(
+                kind, text, f"{text!r} suggests that the trade is cancelled, although it matches {key!r}"
+            )
         text = _checked(column, text if key is None else values.get(key, text))
         if column.kind == "word" and text:
             if meaning := WORDS[column.name].get(key_of(text)):
@@ -232,12 +248,10 @@ class Spelling:
         if column.name == "settlement_date" and (days := _OFFSET.fullmatch(text)):
             return f"T+{int(days[1])}"
         readings, clock, zone = _moment(text)
-        if is_typed and self._orders and not self._has_late_date_cell and not self._given.dates:
-            if text[5:7] != text[8:10]:
-                why = (
-                    "the spreadsheet converted only the ambiguous dates to date cells, so day and month may be swapped"
-                )
-                raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
+        if is_typed and self._orders and not self._has_late_date_cell:
+            self._require_not_swapped(text[:10])
+        if not readings and text.isdecimal():
+            readings = self._read_digits(text)
         day = self._day(text, readings, note if note in _FIRST else self._order_of(text))
         if note not in _FIRST and not self._given.dates:
             self._require_no_other_reading(text, readings, day)
@@ -256,6 +270,37 @@ class Spelling:
             return moment.astimezone(self._zone).date().isoformat()
         except OverflowError:
             raise ValueError(f"{text} is outside the supported range of dates") from None
+
+    def _require_not_swapped(self, day: str) -> None:
+        """Refuse a date cell among dates in text. A spreadsheet that expects the other order converts only some.
+
+        The sender's order says nothing about the spreadsheet's. So with ``dates``, the cell must still lie near the
+        dates in text, and its swapped reading must not.
+        """
+        swapped = f"{day[:4]}-{day[8:]}-{day[5:7]}"
+        if day == swapped or (self._given.dates and self._is_near_texts(day) and not self._is_near_texts(swapped)):
+            return
+        why = "the spreadsheet converted only the ambiguous dates to date cells, so day and month may be swapped"
+        how = f"Import the sender's own file, or write the cell as the text {day} or {swapped}"
+        raise ValueError(f"{why}. {how}" + f". If {day} is right, give --dates" * (not self._given.dates))
+
+    def _is_near_texts(self, day: str) -> bool:
+        first, last = (date.fromisoformat(pick(self._text_days)) for pick in (min, max))
+        return first - date.fromisoformat(day) <= _NEAR and date.fromisoformat(day) - last <= _NEAR
+
+    def _read_digits(self, text: str) -> dict[str, str]:
+        """Read a date such as 11132026 in the stated order. Explain any other number that may stand for a date."""
+        if len(text) == 5:
+            how = "It may be a spreadsheet's serial number: format the column as a date"
+        elif len(text) in (6, 7):
+            how = "It has no separators, and may have lost a leading zero: save the column as text"
+        elif not (parts := _RUN_TOGETHER.fullmatch(text)):
+            return {}
+        elif self._given.dates in ("dmy", "mdy"):
+            return _dates("/".join(parts.groups()))
+        else:
+            how = "Without separators, it needs the year first, or --dates dmy or mdy"
+        raise ValueError(f"{text!r} is not a date such as 2026-03-02. {how}")
 
     def _require_no_other_reading(self, text: str, readings: dict[str, str], day: str) -> None:
         """Refuse a dotted date that is another day in the order which some of the table's dates prove."""
@@ -295,8 +340,17 @@ def is_empty(cell: Cell) -> bool:
 
 
 def is_date(text: str) -> bool:
-    """Return whether a text is a date in any order, with or without a time. Some brokers put that after a semicolon."""
-    return bool(_moment(text.partition(";")[0][: _MAX_DATE_LENGTH + 1])[0])
+    return bool(possible_dates(text))
+
+
+def possible_dates(text: str) -> dict[str, str]:
+    """Return the dates that a text may mean, by order. It may have a time, which some brokers put after a semicolon."""
+    return _moment(text.partition(";")[0][: _MAX_DATE_LENGTH + 1])[0]
+
+
+def error_cell(text: str) -> Cell:
+    """Return the cell of a workbook's error. A common one stays a text, by which a mapping can skip rows."""
+    return text if _SPREADSHEET_ERROR.fullmatch(text) else ("fault", f"it is the spreadsheet's error {text[:20]}")
 
 
 def unwrapped(text: str) -> str:
@@ -332,7 +386,9 @@ def _checked(column: Column, text: str) -> str:
     if not text.isprintable() and (hidden := [each for each in text if not each.isprintable() and each != "\u3000"]):
         raise ValueError(f"it contains the invisible character U+{ord(hidden[0]):04X}")
     if "\ufffd" in text:
-        raise ValueError("it contains U+FFFD: letters were lost when it was saved in another encoding")
+        raise ValueError(
+            "it contains U+FFFD: a character was cut in half, or lost when it was saved in another encoding"
+        )
     if len(text.encode()) > column.max_bytes:
         raise ValueError(f"it has more than {column.max_bytes} bytes")
     if _ROUNDED.fullmatch(text):
@@ -394,7 +450,7 @@ def _dates(text: str) -> dict[str, str]:
         with suppress(ValueError):
             written = {"": day_text(read_day(text))}
     readings = {}
-    for order, date in written.items():
+    for order, day in written.items():
         with suppress(ValueError):
-            readings[order] = day_text(day_of_text(date))
+            readings[order] = day_text(day_of_text(day))
     return readings

@@ -1,20 +1,24 @@
 """Drafts a mapping file from a dry run. It asks only what the files leave open.
 
-It proposes to skip cash events, and takes its proposals for columns from ``proposals.py``.
+The proposals come from ``proposals.py``. Each can uncover the next: the columns are found only once the encoding is,
+and the unknown names only once the columns are. So ``try_draft`` repeats the run until nothing more is proposed.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final, Protocol
 
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.toml_tables import toml_value
+from p2pledger.services.importing.cells import match_value
 from p2pledger.services.importing.columns import COLUMNS
-from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, NET_AMOUNT, SKIP, UNDECIDED, Format
-from p2pledger.services.importing.proposals import is_named_as_charge
-from p2pledger.services.importing.report import Report, Sheet
-from p2pledger.services.importing.vocabulary import CHARGE, HEADERS, WORDS, key_of
+from p2pledger.services.importing.hints import is_cash_event
+from p2pledger.services.importing.mapping import EMPTY, IGNORE, NET_AMOUNT, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.report import ProblemGroup, Sheet
+from p2pledger.services.importing.vocabulary import CHARGE, HEADERS, ORDER_NUMBERS, WORDS, key_of
 
 _SETTINGS: Final = (
     ("table", '"trades"', "or holdings, instruments or parties"),
@@ -32,7 +36,7 @@ _SETTINGS: Final = (
     ("signed", "true", "if a sale has a negative quantity"),
     ("negative", '["charges"]', "if costs are negative; also proceeds, if the amount of a sale is"),
     ("quantity_type", '"face"', "or units"),
-    ("price_type", '"unit"', "or percent of the face value"),
+    ("price_type", '"unit"', "or percent of the face value; price_per = 100 is for a price per 100 units"),
     ("price_per", "100", "instead: the units that a price is for"),
     ("charges", '"paid"', "by the party, as part of the payment; or received; or separate"),
     ("round_amounts", "true", "round payments half up to the currency's decimals"),
@@ -43,123 +47,254 @@ _SETTINGS: Final = (
 _PER_ROW: Final = ("trade_date", "side", "quantity", "amount", "name")
 """The columns for which a draft offers no default."""
 _MAX_ASKED_CODES: Final = 3
-_CASH_EVENT: Final = re.compile(
-    "(?:cash)?dividend(?:s|en?)?|coupon|(?:credit|debit)?interests?|(?:custody|account|management)?fees?"
-    "|(?:withholding)?tax|(?:forex|fx)(?:credit|debit)|cash(?:deposit|withdrawal)|zinsen|(?:ein|aus)zahlung"
-    "|(?:depot)?gebuehr(?:en)?|银行转(?:证券|存|取)|证券转银行|(?:红利|股息)入[账帐]|利息归本|股息红利税补缴"
+_MAX_RUNS: Final = 5
+_USUAL_CYCLE: Final = "T+2"
+_PROPOSED: Final = "  # proposed"
+_ORDER_NUMBER_NOTE: Final = (
+    '# The number of an order is a "reference" only if each order has one fill, or if earlier imports have used it.',
+    '# Otherwise ignore it, and set references to "content".',
 )
-"""Matches the lookup key of a statement's entry that moves no securities."""
 
 
-def draft_mapping(report: Report, format: Format | None = None) -> str:
-    """Return a mapping file with the settings of ``format``, and a ``?`` for all that a run did not understand."""
+class Findings(Protocol):
+    """The part of a ``Report`` or a ``Comparison`` from which a mapping is drafted."""
+
+    @property
+    def sheets(self) -> Sequence[Sheet]: ...
+    @property
+    def unknown(self) -> Mapping[str, Sequence[str]]: ...
+    @property
+    def problem_groups(self) -> Sequence[ProblemGroup]: ...
+
+
+def draft_mapping(report: Findings, format: Format | None = None) -> str:
+    """Return a mapping file with the settings of ``format``, proposals, and a ``?`` for all that stays open.
+
+    ``report`` is the ``Report`` of a dry run with that format, or a ``Comparison``.
+    """
     format = format or Format()
-    missing = list(dict.fromkeys(name for sheet in report.sheets for name in sheet.missing))
-    defaults = {
-        name: "T+2" if name == "settlement_date" else UNDECIDED
-        for name in missing
-        if name not in ("table", "reference", *_PER_ROW)
-    }
-    lines = [
-        "# How to read these files. Replace each question mark, check each proposal, and remove the # of the",
-        "# settings that apply. 'p2pledger docs import-formats' lists all settings.",
-        "",
-        *_draft_settings(report, format),
-        *_section("columns", _draft_columns(report, format, missing)),
-        *_section("defaults", [*_pairs(format.defaults), *(f"# {line}" for line in _pairs(defaults))]),
-        *_section("scale", _pairs(format.scale)),
-        *_section("skip", _pairs({header: list(values) for header, values in format.skip.items()})),
-    ]
-    if format.encodings:
-        lines += _section("encodings", _pairs(format.encodings))
-    for kind in dict.fromkeys((*format.values, *report.unknown)):
-        lines += _section(f"values.{kind}", _draft_values(report, format, kind))
-    return "\n".join(lines) + "\n"
+    return _Draft(report, _add_proposals(report, format), format, {}).render()
 
 
-def _draft_settings(report: Report, format: Format) -> Iterator[str]:
-    """Yield the settings that are given or evident, and as comments those that a problem names."""
-    tables, unset = {sheet.table for sheet in report.sheets if sheet.table}, Format()
-    drafted: dict[str, Any] = {
-        "table": tables.pop() if len(tables) == 1 and not any(map(_is_table_open, report.sheets)) else "",
-        # An unknown header may yet turn out to be the reference.
-        "references": BY_CONTENT
-        * any("reference" in x.missing and UNDECIDED not in _propose_columns(x).values() for x in report.sheets),
+def try_draft[T: Findings](run: Callable[[Format], T], given: Format) -> tuple[str, T]:
+    """Return a drafted mapping, and the result of a run with it. ``run`` must not change the ledger."""
+    format, result = _refine(run, given, {})
+    missing = _list_missing(result, format)
+    if not missing or not set(missing).isdisjoint(("table", "reference", "instrument", *_PER_ROW)):
+        return _Draft(result, format, given, {}).render(), result
+    # With stand-ins for the missing defaults the rows can be read, which shows them and their further questions.
+    assumed = {name: _USUAL_CYCLE if name == "settlement_date" else f"({name.upper()})" for name in missing}
+    format, trial = _refine(run, format, assumed)
+    if "currency" in assumed and (shown := re.search("it is shown in ([A-Z]{3})", _join_causes(trial))):
+        assumed["currency"] = shown[1]
+        format, trial = _refine(run, format, assumed)
+    return _Draft(trial, format, given, assumed).render(), result
+
+
+def _refine[T: Findings](run: Callable[[Format], T], format: Format, assumed: Mapping[str, str]) -> tuple[Format, T]:
+    """Add proposals until a run has no more. Return the format, and that run's result."""
+    for runs_left in reversed(range(_MAX_RUNS)):
+        result = run(replace(format, defaults={**format.defaults, **assumed}))
+        if not runs_left or (proposed := _add_proposals(result, format)) == format:
+            break
+        format = proposed
+    return format, result
+
+
+def _add_proposals(report: Findings, format: Format) -> Format:
+    """Return a format with the proposals on which all sheets agree. Its own settings stand."""
+    sheets = report.sheets
+    columns = _agreed((_open_columns(sheet) for sheet in sheets), UNDECIDED)
+    settings = _agreed((sheet.proposed_settings for sheet in sheets), None)
+    values: dict[str, dict[str, str]] = {}
+    answered = {header: meaning for header, meaning in columns.items() if meaning != UNDECIDED}
+    for kind, texts in report.unknown.items():
+        if kind in WORDS and "side" not in answered.values():  # Otherwise the words were read in another column.
+            values[kind] = {text: SKIP for text in texts if is_cash_event(text)}
+    for sheet in sheets:
+        for kind, words in sheet.proposed_settings.get("values", {}).items():
+            values.setdefault(kind, {}).update(words)
+    accounts = {sheet.account for sheet in sheets if sheet.account}
+    if len(accounts) == 1 and accounts <= set(report.unknown.get("party", ())) and "party" in format.defaults:
+        values["party"] = {accounts.pop(): format.defaults["party"]}
+    for kind, words in format.values.items():
+        values.setdefault(kind, {}).update(words)
+    tables = {sheet.proposed_settings.get("table", sheet.table) for sheet in sheets} & {"holdings", "trades"}
+    if len(tables) > 1:
+        settings.pop("table", None)
+    changes: dict[str, Any] = {
+        key: value for key, value in settings.items() if value is not None and not getattr(format, key)
     }
-    causes = " ".join(problem.cause for group in report.problem_groups for problem in group.examples)
-    named = set(re.findall(r"(?<=--)\w+|\w+(?= = | in a mapping)|\w+_\w+", causes)) - {"ignore"}
-    if any(map(_has_open_charges, report.sheets)):
-        named.add("charges")
-    if any("reference" in sheet.missing for sheet in report.sheets):
-        named.add("references")
-    if any(map(_propose_columns, report.sheets)):  # An unknown column may yet explain the difference.
-        named.discard("tolerance")
-    for key, example, meaning in _SETTINGS:
-        value = drafted[key] if key in drafted and not getattr(format, key) else getattr(format, key)
-        if key in ("ignore", "negative"):
-            value = list(value) or ()
-        if value != getattr(unset, key):
-            yield f"{key} = {toml_value(value)}"
-        elif key in named:
-            yield f"# {key} = {example}  # {meaning}"
+    changes["defaults"] = {**(settings.get("defaults") or {}), **format.defaults}
+    changes["values"] = {kind: words for kind, words in values.items() if words}
+    changes["skip"] = {**(settings.get("skip") or {}), **format.skip}
+    stated = {header: meaning for header, meaning in format.columns.items() if meaning != UNDECIDED}
+    return replace(format, columns={**answered, **stated}, **changes)
+
+
+def _agreed(tables: Iterable[Mapping[str, Any]], undecided: object) -> dict[str, Any]:
+    """Merge several tables. A key on which they differ gets the value ``undecided``."""
+    merged: dict[str, Any] = {}
+    for table in tables:
+        for key, value in table.items():
+            merged[key] = value if merged.get(key, value) == value else undecided
+    return merged
+
+
+def _open_columns(sheet: Sheet) -> dict[str, str]:
+    """Return a proposal or ``?`` for each header that was not understood."""
+    unknown = {header: UNDECIDED for header, meaning in sheet.columns.items() if meaning == UNDECIDED}
+    return {**unknown, **sheet.proposals}
+
+
+def _list_missing(report: Findings, format: Format) -> list[str]:
+    """Return the columns that the run missed, unless the format now gives them."""
+    given = {*format.defaults, *format.columns.values()}
+    if not given.isdisjoint((NET_AMOUNT, "gross_amount")):
+        given.add("amount")
+    for name, setting in (("table", format.table), ("reference", format.references), ("side", format.signed)):
+        if setting:
+            given.add(name)
+    sheets = (sheet for sheet in report.sheets if sheet.proposed_settings.get("table", sheet.table) == sheet.table)
+    return list(dict.fromkeys(name for sheet in sheets for name in sheet.missing if name not in given))
+
+
+def _join_causes(report: Findings) -> str:
+    return " ".join(problem.cause for group in report.problem_groups for problem in group.examples)
+
+
+class _Draft:
+    """``format`` is the ``given`` one with the proposals. ``assumed`` are the stand-ins with which the run was made."""
+
+    def __init__(self, report: Findings, format: Format, given: Format, assumed: Mapping[str, str]) -> None:
+        self._report, self._format, self._given, self._assumed = report, format, given, assumed
+        self._missing = [*assumed, *_list_missing(report, format)]
+        self._asked = [
+            header
+            for header, meaning in _agreed(map(_open_columns, report.sheets), UNDECIDED).items()
+            if meaning == UNDECIDED and header not in format.columns
+        ]
+
+    def render(self) -> str:
+        format, given = self._format, self._given
+        defaults = {
+            name: _USUAL_CYCLE if name == "settlement_date" else UNDECIDED
+            for name in self._missing
+            if name not in ("table", "reference", *_PER_ROW)
+        }
+        offered = (f"# {line}" for line in _pairs(defaults))
+        lines = [
+            "# How to read these files. Replace each question mark, check each proposal, and remove the # of the",
+            "# settings that apply. 'p2pledger docs import-formats' lists all settings.",
+            *self._draft_preview(),
+            "",
+            *self._draft_settings(),
+            *_section("columns", self._draft_columns()),
+            *_section("defaults", [*_answers(format.defaults, given.defaults), *offered]),
+            *_section("scale", _pairs(format.scale)),
+            *_section("skip", _answers(_listed(format.skip), _listed(given.skip))),
+        ]
+        if format.encodings:
+            lines += _section("encodings", _pairs(format.encodings))
+        for kind in dict.fromkeys((*format.values, *self._report.unknown)):
+            if values := list(self._draft_values(kind)):
+                lines += _section(f"values.{kind}", values)
+        return "\n".join(lines) + "\n"
+
+    def _draft_preview(self) -> Iterator[str]:
+        assuming = " and ".join(f"{name} {text}" for name, text in self._assumed.items() if not text.startswith("("))
+        for sheet in self._report.sheets:
+            if sheet.preview:
+                name = ", sheet ".join(filter(None, (sheet.file, sheet.sheet)))
+                yield "#"
+                yield escape_invisible(f"# {name} is read as follows" + f", assuming {assuming}" * bool(assuming) + ":")
+                yield from (escape_invisible(f"#   {line}") for line in sheet.preview)
+
+    def _draft_settings(self) -> Iterator[str]:
+        """Yield the settings that are given, evident or proposed, and as comments those that a problem names."""
+        sheets, unset = self._report.sheets, Format()
+        tables = {sheet.table for sheet in sheets if sheet.table}
+        evident = tables.pop() if len(tables) == 1 and not any(map(_is_table_open, sheets)) else ""
+        pattern = r"(?<=--)\w+|\w+(?= = | in a mapping)|\w+_\w+"
+        named = set(re.findall(pattern, _join_causes(self._report))) - {"ignore"}
+        if any(map(self._has_open_charges, sheets)):
+            named.add("charges")
+        if "reference" in self._missing:
+            named.add("references")
+        if any(map(_open_columns, sheets)):  # An unknown column may yet explain the difference.
+            named.discard("tolerance")
+        if "reference" in self._format.columns.values() or any(map(_is_order_number, self._asked)):
+            named.discard("references")
+        if "price_type" in named:
+            named.discard("price_per")
+        for key, example, meaning in _SETTINGS:
+            value = getattr(self._format, key)
+            mark = _PROPOSED * (value != getattr(self._given, key))
+            if key == "table":
+                value = value or evident
+            elif key in ("ignore", "negative"):
+                value = list(value) or ()
+            if value != getattr(unset, key):
+                yield f"{key} = {toml_value(value)}{mark}"
+            elif key in named:
+                yield f"# {key} = {example}  # {meaning}"
+
+    def _has_open_charges(self, sheet: Sheet) -> bool:
+        """Return whether a table whose rows could not be checked yet has charges, but no net amount."""
+        meanings = {*sheet.columns.values(), *sheet.proposals.values()}
+        has_net_amount = not {NET_AMOUNT, "amount"}.isdisjoint(self._format.columns.values()) or any(
+            HEADERS["trades"].get(key_of(header)) == ("amount", True) for header in sheet.columns
+        )
+        is_open = bool(sheet.missing or _open_columns(sheet)) or "gross_amount" in self._format.columns.values()
+        return is_open and CHARGE in meanings and not has_net_amount and bool(self._report.problem_groups)
+
+    def _draft_columns(self) -> Iterator[str]:
+        yield f'# A header or a position such as "#8", and its column, "{NET_AMOUNT}", "{CHARGE}" or "{IGNORE}".'
+        if EMPTY in self._format.columns.values():
+            yield f'# "{EMPTY}" leaves a column out, but refuses a row in which it is neither empty nor 0.'
+        if any(map(_is_order_number, self._asked)):
+            yield from _ORDER_NUMBER_NOTE
+        sheets = self._report.sheets if self._asked else ()
+        tables = {self._format.table or ("" if _is_table_open(sheet) else sheet.table) for sheet in sheets}
+        yield from (f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items() if tables & {table, ""})
+        is_priced = any("price" in sheet.columns.values() for sheet in self._report.sheets) and not self._asked
+        if needed := [name for name in self._missing if name in _PER_ROW and not (name == "amount" and is_priced)]:
+            yield f"# Which header gives the {' and the '.join(needed)}?"
+        yield from _pairs(dict.fromkeys(self._asked, UNDECIDED))
+        yield from _answers(self._format.columns, self._given.columns)
+
+    def _draft_values(self, kind: str) -> Iterator[str]:
+        known = self._format.values.get(kind, {})
+        unknown = [
+            text
+            for text in self._report.unknown.get(kind, ())
+            if text not in self._assumed.values() and match_value(known, text) is None
+        ]
+        if kind in WORDS:
+            yield f"# {', '.join(dict.fromkeys(WORDS[kind].values()))} or {SKIP}"
+        if kind == "instrument" and len(unknown) > _MAX_ASKED_CODES:
+            shown = ", ".join(map(toml_value, unknown[:_MAX_ASKED_CODES]))
+            yield f"# Which securities are {shown} and {len(unknown) - _MAX_ASKED_CODES:,} more?"
+            yield "# Add a table of instruments to the import. Its column local_code gives the codes that are no ISINs."
+            unknown = []
+        yield from _pairs(dict.fromkeys(unknown, UNDECIDED))
+        yield from _answers(known, self._given.values.get(kind, {}))
 
 
 def _is_table_open(sheet: Sheet) -> bool:
     return "table" in sheet.missing and not {"side", "trade_date", "amount"} <= set(sheet.columns.values())
 
 
-def _has_open_charges(sheet: Sheet) -> bool:
-    """Return whether a table whose rows could not be checked yet has charges, but no net amount."""
-    proposed = _propose_columns(sheet)
-    requested = (header for header, meaning in proposed.items() if meaning == UNDECIDED)
-    has_charges = CHARGE in (*sheet.columns.values(), *proposed.values()) or any(map(is_named_as_charge, requested))
-    return bool(sheet.missing or proposed) and has_charges and not _has_net_amount(sheet)
+def _is_order_number(header: str) -> bool:
+    return key_of(header) in ORDER_NUMBERS
 
 
-def _has_net_amount(sheet: Sheet) -> bool:
-    return any(HEADERS["trades"].get(key_of(header)) == ("amount", True) for header in sheet.columns)
+def _listed(skip: Mapping[str, Iterable[str]]) -> dict[str, list[str]]:
+    return {header: list(values) for header, values in skip.items()}
 
 
-def _propose_columns(sheet: Sheet) -> dict[str, str]:
-    """Return a proposal or ``?`` for each unknown header."""
-    unknown = {header: UNDECIDED for header, meaning in sheet.columns.items() if meaning == UNDECIDED}
-    return {**unknown, **sheet.proposals}
-
-
-def _draft_columns(report: Report, format: Format, missing: Iterable[str]) -> Iterator[str]:
-    drafted: dict[str, str] = {}
-    for sheet in report.sheets:
-        for header, meaning in _propose_columns(sheet).items():  # Files that disagree leave a question.
-            drafted[header] = meaning if drafted.get(header, meaning) == meaning else UNDECIDED
-    yield f'# A header or a position such as "#8", and its column, "{NET_AMOUNT}", "{CHARGE}" or "{IGNORE}".'
-    if EMPTY in drafted.values():
-        yield f'# "{EMPTY}" leaves a column out, but refuses a row in which it is neither empty nor 0.'
-    tables = {"" if _is_table_open(x) else x.table for x in report.sheets if UNDECIDED in x.columns.values()}
-    yield from (f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items() if tables & {table, ""})
-    if needed := [name for name in missing if name in _PER_ROW]:
-        yield f"# Which header gives the {' and the '.join(needed)}?"
-    questions_first = sorted(drafted.items(), key=lambda pair: pair[1] != UNDECIDED)
-    yield from _answers(dict(questions_first), format.columns)
-
-
-def _draft_values(report: Report, format: Format, kind: str) -> Iterator[str]:
-    unknown = report.unknown.get(kind, ())
-    if kind in WORDS:
-        yield f"# {', '.join(dict.fromkeys(WORDS[kind].values()))} or {SKIP}"
-    if kind == "instrument" and len(unknown) > _MAX_ASKED_CODES:
-        shown = ", ".join(map(toml_value, unknown[:_MAX_ASKED_CODES]))
-        yield f"# Which securities are {shown} and {len(unknown) - _MAX_ASKED_CODES:,} more?"
-        yield "# Add a table of instruments to the import. Its column local_code gives the codes that are no ISINs."
-        unknown = ()
-    drafted = {text: SKIP if kind in WORDS and _CASH_EVENT.fullmatch(key_of(text)) else UNDECIDED for text in unknown}
-    yield from _answers(drafted, format.values.get(kind, {}))
-
-
-def _answers(drafted: Mapping[str, str], given: Mapping[str, str]) -> Iterator[str]:
-    for key, value in drafted.items():
-        if key not in given:
-            yield f"{toml_value(key)} = {toml_value(value)}" + "  # proposed" * (value != UNDECIDED)
-    yield from _pairs(given)
+def _answers(table: Mapping[str, object], given: Mapping[str, object]) -> list[str]:
+    return [line + _PROPOSED * (given.get(key) != table[key]) for key, line in zip(table, _pairs(table), strict=True)]
 
 
 def _section(name: str, lines: Iterable[str]) -> list[str]:

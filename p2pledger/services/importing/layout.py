@@ -26,6 +26,7 @@ from p2pledger.services.importing.vocabulary import (
     NET,
     NO_UNIT,
     NOMINAL,
+    ORDER_NUMBERS,
     PERCENT,
     PLACE_OF_TRADE,
     QUANTITY_NOTATIONS,
@@ -102,10 +103,10 @@ class Heading(NamedTuple):
 class Layout:
     """A row read as the header of the import table that it fits best.
 
-    ``table`` is "" unless the row names at least two of that table's columns.
+    ``table`` is "" unless the row names at least two of that table's columns. The argument ``table`` forces the choice.
     """
 
-    def __init__(self, row: Sequence[Cell], format: Format) -> None:
+    def __init__(self, row: Sequence[Cell], format: Format, *, table: str = "") -> None:
         self._format = format
         self.names = [unwrapped(text_in(cell)) for cell in row]
         given = {header: meaning for header, meaning in format.columns.items() if meaning != UNDECIDED}
@@ -115,7 +116,7 @@ class Layout:
         self._by_position = {int(key[1:]) - 1: meaning for key, meaning in given.items() if _POSITION.fullmatch(key)}
         self._by_name = {key_of(key): meaning for key, meaning in given.items() if not _POSITION.fullmatch(key)}
         self._currency_word = self._find_currency_word()
-        table, self.headings = self._choose_table()
+        table, self.headings = (table, self._read(table)) if table else self._choose_table()
         self._rival = self._find_rival(table)
         self.names += [""] * (len(self.headings) - len(self.names))
         self.places = _columns(table, self.headings)
@@ -163,6 +164,11 @@ class Layout:
         """Return the key by which a mapping names a column: its header if that is unique, or else its position."""
         name = self.names[at]
         return name if name and self.names.index(name) == at else f"#{at + 1}"
+
+    def is_order_number(self, at: int) -> bool:
+        """Return whether only its header makes a column the reference, and that header names an order's number."""
+        heading = self.headings[at]
+        return heading.meaning == "reference" and not heading.is_mapped and key_of(self.names[at]) in ORDER_NUMBERS
 
     def find(self, key: str) -> int | None:
         """Return the position of the column that a mapping names."""
@@ -252,6 +258,10 @@ class Layout:
                 if name and key_of(self.names[first]) == key_of(name):
                     cause = f'the column appears twice. A mapping can name this one as "#{at + 1}"'
                 yield name[:60] or self.label(at), cause
+            elif self.is_order_number(at):
+                cause = "it is an order's number, so a second fill would count as already imported"
+                how = "If each order has one fill, or earlier imports have used it, map it as reference"
+                yield name[:60], f'{cause}. {how}. Otherwise set references = "{BY_CONTENT}"'
             elif heading.meaning == "quantity" and (LOTS.search(name) or maps_held_lots) and not has_lot_size:
                 yield name[:60], f"the quantity is in lots. {lots_hint}"
         hints = {
@@ -261,7 +271,8 @@ class Layout:
             "settlement_date": ', or a default such as "T+2" in a mapping',
             "instrument": '. A mapping can name it under [columns], as in "Symbol" = "instrument"',
             "side": '. A mapping can name it under [columns], as in "Action" = "side"',
-            **dict.fromkeys(("counterparty", "currency"), ", or a default in a mapping"),
+            "counterparty": ", or --counterparty NAME, or a default in a mapping",
+            "currency": ", or a default in a mapping",
         }
         for name in self.missing:
             hint = hints.get(name, "") if self.table == "trades" or name == "instrument" else ""
@@ -343,8 +354,9 @@ class Layout:
             # A ticker only describes, unless nothing else names the security.
             descriptive = (at for at, each in enumerate(headings) if each.meaning == DESCRIBES)
             codes = [at for at in descriptive if _known_heading("instruments", names[at]).meaning in _CODES]
+            codes = [at for at, name in enumerate(names) if self._mapped_meaning(at, name) == LOCAL_CODE] or codes
             if len(codes) == 1:
-                headings[codes[0]] = Heading("instrument")
+                headings[codes[0]] = Heading("instrument", is_mapped=headings[codes[0]].is_mapped)
         return _resolve_choices(table, names, headings)
 
     def _mapped_meaning(self, at: int, name: str) -> str | None:
@@ -377,6 +389,8 @@ class Layout:
         known = _known_heading(table, name, self._currency_word) if name else Heading(IGNORE)
         if meaning == IGNORE:
             return known._replace(meaning=IGNORE, is_mapped=True)
+        if meaning == LOCAL_CODE and table in ("holdings", "trades"):
+            return Heading(DESCRIBES, is_mapped=True)
         if known.meaning == "amount" and known.is_first_choice:
             known = known._replace(notation=NET)
         if meaning is None or meaning not in (*COLUMNS[table], *_MARKERS.get(table, ())):

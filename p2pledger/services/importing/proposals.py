@@ -1,160 +1,185 @@
-"""Proposes a meaning for each unknown column that cannot change what settles. A draft asks about the others.
+"""Proposes how to read a table that an import did not understand. A draft asks about whatever stays open.
 
-A header alone never makes a column a charge, because a file may list a fee beside its parts. The rows must show that
-the charges add up: to the difference of the net and the gross amount, or to another column of charges.
+``roles.py`` finds the columns of a row's terms. This module judges the others, the words for buying and selling, and
+the settings that the values prove.
+
+A header alone never makes one of several columns a charge, because a file may list a fee beside its parts. The rows
+must show that the charges add up: to the difference of the net and the gross amount, or to another column of charges.
 """
 
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 from decimal import Decimal
-from itertools import product
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.primitives.decimals import EXACT, exactly
-from p2pledger.services.importing.cells import Cell, Spelling, is_date, is_empty, text_in, unwrapped
+from p2pledger.services.importing import hints
+from p2pledger.services.importing.cells import Cell, is_empty, match_value, possible_dates
 from p2pledger.services.importing.layout import Layout
-from p2pledger.services.importing.mapping import EMPTY, IGNORE, UNDECIDED, Format
+from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.profiles import Kind, Sample, is_blank, read_isin
+from p2pledger.services.importing.roles import Roles, read_entry
+from p2pledger.services.importing.saved_tables import decimal_marks
 from p2pledger.services.importing.table import Rows
 from p2pledger.services.importing.vocabulary import CHARGE, NET, NOT_LIVE, WORDS, key_of
 
 _SAMPLE_ROWS: Final = 1_000
+_MAX_WORDS: Final = 3
+"""A longer entry is a sentence about its row, and is proposed by its beginning."""
 _ROUNDING: Final = Decimal("0.005")
-_FEE: Final = (
-    "(?:fees?|commissions?|costs|charges?|tax(?:es)?|levy|duty|gebuehr(?:en)?|entgelt|spesen|steuer|[费税]|佣金)"
-)
-_NO_SUM: Final = (
-    "(?!.*(?:amount|price|after|before|incl|excl|netof|less|plus|pretax|proceeds|value|profit|gain|cumul|ytd"
-    "|betrag|nach|inkl|[含额价]))"
-)
-# These patterns match the lookup keys of headers.
-_CHARGE: Final = re.compile(f"{_NO_SUM}.*{_FEE}")
-_CHARGE_CURRENCY: Final = re.compile(f".*{_FEE}(?:currency|ccy|waehrung|币种)")
 _ALL_CHARGES: Final = re.compile(".*(?:total|gesamt|summe|总|合计|fees|costs|charges|gebuehren|spesen|费用|手续费).*")
-_DESCRIPTIVE: Final = re.compile(
-    ".*(?:balance|saldo|余额|pnl|costbasis|listingexchange|subcategory|sector)"
-    "|(?:剩余|库存|underlying|issuer|trader).*|(?:un)?reali[sz]ed.*|clos(?:e|ing)price|openclose(?:indicator)?"
-    "|(?:is)?apiorder|(?:order|securityid|asset|instrument|commodity)type"
-    "|berater|advis[eo]r|filiale|branch|erfasst(?:um|am|von)|entered(?:at|on)"
-)
-"""Running balances, results, and facts about the security or the order."""
-_REFERENCE: Final = re.compile(
-    "(?!orig|related|prev).*(?:order|exec|execution|transaction|block|request)(?:id|ref|reference|no|number)"
-)
-_SECURITY_CODE: Final = re.compile("conid|figi|ric|valor|securityid|bloomberg(?:id|code|ticker)?")
-_OWNER_OR_STATE: Final = re.compile(
-    "account|acct|client|customer|owner|alloc|party|konto|depot|kunde|[账帐]|股东|客户|orig|related|cancel|void|storn|revers"
-)
-_OTHER_DATE: Final = re.compile("(?:report|statement|print|order|open|expir).*|(?:date)?time")
-"""Dates that are no settlement dates."""
 
 
-class Proposals:
-    """Watches the rows of one table, and then judges its unknown columns by a sample of them."""
+class SampleCollector:
+    """Keeps a table's first rows, and each later one that is the first to fill an unknown column."""
 
-    def __init__(self, layout: Layout, format: Format) -> None:
-        self._layout, self._spelling = layout, Spelling(format, has_dotted_days=True)
-        self._unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        self._keys = [key_of(name) for name in layout.names]
-        self._empty = set(self._unknown)
-        self._sample: list[Sequence[Cell]] = []
-        self._numbers: dict[int, list[Decimal] | None] = {}
+    def __init__(self, layout: Layout) -> None:
+        self._empty = {at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED}
+        self.rows: list[Sequence[Cell]] = []
 
-    def watch(self, rows: Rows) -> Rows:
-        """Pass the rows on. The sample has the first ones, and each later one that is the first to fill a column."""
-        return self._watch(rows) if self._unknown else rows
-
-    def _watch(self, rows: Rows) -> Iterator[tuple[int, Sequence[Cell], str]]:
-        width = len(self._keys)
-        for line, row, state in rows:
+    def watch(self, rows: Rows) -> Iterator[tuple[int, Sequence[Cell], str]]:
+        """Pass the rows on."""
+        rest = iter(rows)
+        for line, row, state in rest:
             filled = {at for at in self._empty if at < len(row) and not is_empty(row[at])}
             self._empty -= filled
-            if filled or len(self._sample) < _SAMPLE_ROWS:
-                self._sample.append([*row[:width], *[""] * (width - len(row))])
+            if filled or len(self.rows) < _SAMPLE_ROWS:
+                self.rows.append(row)
             yield line, row, state
+            if not self._empty and len(self.rows) >= _SAMPLE_ROWS:
+                break
+        yield from rest
 
-    def decide(self) -> dict[str, str]:
-        """Return the proposed meaning of headers. A known charge is among them if it repeats other charges."""
-        proposed = dict.fromkeys(self._empty, EMPTY) if self._sample else {}
-        if self._sample and self._layout.table == "trades":
-            proposed |= self._propose_for_trades()
-        return {self._layout.label(at): proposed[at] for at in sorted(proposed)}
 
-    def _propose_for_trades(self) -> dict[int, str]:
-        layout, keys = self._layout, self._keys
-        proposed = {at: IGNORE for at in self._unknown if self._only_describes(at)}
-        if "charge_currency" not in layout.places:
-            currencies = [at for at in self._unknown if _CHARGE_CURRENCY.fullmatch(keys[at])]
-            proposed |= dict.fromkeys(currencies * (len(currencies) == 1), "charge_currency")
-        self._keep_trades()
-        known = [at for at, each in enumerate(layout.headings) if each.meaning == CHARGE]
-        unknown = [at for at in self._unknown if _CHARGE.fullmatch(keys[at])]
-        charges = [at for at in sorted((*known, *unknown)) if self._column(at) is not None]
+def propose(layout: Layout, sample: Sample, format: Format) -> tuple[dict[str, str], dict[str, Any]]:
+    """Return the proposed meaning of headers, and the proposed settings by their keys in a mapping file.
+
+    A known header is among them if its values contradict it, or if it repeats other columns.
+    """
+    if not sample.rows:
+        return {}, {}
+    roles = Roles(layout, sample, format)
+    if roles.table not in ("trades", "holdings"):
+        unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
+        return {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}, {}
+    proposal = _Proposal(layout.names, roles, sample, format)
+    meanings = proposal.judge_columns()
+    settings = proposal.judge_settings(meanings)
+    columns = {_label(layout, meanings, at): meanings[at] for at in sorted(meanings)}
+    has_positions = not columns.keys() <= set(layout.names)  # They must not apply to another kind of table.
+    if roles.table != layout.table or "table" in layout.missing or has_positions:
+        settings["table"] = roles.table
+    return columns, settings
+
+
+def _label(layout: Layout, meanings: dict[int, str], at: int) -> str:
+    """Return a column's header, or its position if the header would also name a column with another meaning."""
+    key = key_of(layout.names[at])
+    alike = {meanings.get(other) for other, name in enumerate(layout.names) if key_of(name) == key}
+    return layout.label(at) if len(alike) == 1 else f"#{at + 1}"
+
+
+class _Proposal:
+    def __init__(self, names: Sequence[str], roles: Roles, whole: Sample, format: Format) -> None:
+        self._roles, self._whole, self._sample, self._format = roles, whole, roles.sample, format
+        decided = dict.fromkeys(roles.released, IGNORE) | roles.proposed
+        columns = {**format.columns, **{f"#{at + 1}": meaning for at, meaning in decided.items()}}
+        self._layout = layout = Layout(names, replace(format, table=roles.table, columns=columns), table=roles.table)
+        self._keys = [key_of(name) for name in layout.names]
+        self._words = [hints.words_of(name) for name in layout.names]
+        unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
+        self._unknown = sorted({*unknown, *roles.released, *filter(whole.values, layout.unnamed)})
+
+    def judge_columns(self) -> dict[int, str]:
+        roles = self._roles
+        charges, is_confirmed = self._judge_charges() if roles.table == "trades" else ({}, True)
+        proposed = dict.fromkeys(roles.released, UNDECIDED)
+        for at in self._unknown:
+            if self._whole.is_empty(at):
+                proposed[at] = EMPTY
+            elif self._only_describes(at, is_confirmed=is_confirmed):
+                proposed[at] = IGNORE
+        return proposed | charges | roles.proposed
+
+    def _only_describes(self, at: int, *, is_confirmed: bool) -> bool:
+        """Return whether a column cannot change what settles. ``is_confirmed``: the rows explain their payments."""
+        words, layout, sample = self._words[at], self._layout, self._sample
+        kind, values, missing = sample.kind(at), sample.values(at), layout.missing
+        if hints.STATE.search(words) or any(map(NOT_LIVE.match, values)):
+            return False
+        if at == self._roles.side:
+            return False
+        if hints.OWNER.search(words) and not hints.NO_OWNER.search(words):
+            return len(values) <= (len(sample.values(layout.places["party"])) if "party" in layout.places else 0)
+        if hints.COUNTERPARTY.search(words):
+            return "counterparty" in layout.places
+        if kind is Kind.NOTHING:  # Only the rows of other events fill it.
+            return not hints.CHARGE.search(words) or is_confirmed
+        if kind is Kind.DATE:
+            is_other = "settlement_date" in layout.places or hints.OTHER_DATE.search(words)
+            return self._roles.table == "holdings" or ("trade_date" not in missing and bool(is_other))
+        if kind is Kind.CURRENCY:
+            return self._roles.table == "holdings" or "currency" in layout.places or self._has_amount_unit()
+        if kind is Kind.NUMBER:
+            if hints.RESULT.search(words) and not hints.QUANTITY.search(words):
+                return True
+            if hints.IDENTIFIER.search(words) or hints.SECURITY_CODE.search(words):
+                return "instrument" not in missing
+            if "quantity" in missing:
+                has_candidates = self._roles.table == "holdings" and any(map(hints.QUANTITY.search, self._words))
+                return has_candidates and not hints.QUANTITY.search(words)
+            if self._has_priced_net_amount() and not hints.CHARGE.search(words):
+                return True
+            is_further_price = bool(hints.PRICE.search(words)) and "price" in layout.places
+            return is_confirmed or is_further_price or self._repeats_amount(at)
+        if kind is Kind.SIDE:
+            return "side" not in missing
+        if "side" in missing and hints.SIDE.search(words):
+            return False
+        return kind is Kind.TIME or "instrument" not in missing
+
+    def _has_priced_net_amount(self) -> bool:
+        """Return whether the payment is stated, and the import will check it against quantity times price."""
+        at = self._layout.places.get("amount")
+        if at is None or "price" not in self._layout.places:
+            return False
+        return self._layout.headings[at].notation == NET and not self._layout.headings[at].is_assumed
+
+    def _has_amount_unit(self) -> bool:
+        at = self._layout.places.get("amount")
+        return at is not None and any(self._layout.headings[at].unit.currencies[:1])
+
+    def _judge_charges(self) -> tuple[dict[int, str], bool]:
+        """Return the meanings of the possible charges, and whether they explain the net amounts."""
+        known = [at for at, each in enumerate(self._layout.headings) if each.meaning == CHARGE]
+        unknown = [at for at in self._unknown if hints.CHARGE.search(self._words[at])]
+        charges = [at for at in sorted((*known, *unknown)) if self._sample.numbers(at) is not None]
         counted, repeated = self._split_total(charges, known)
-        distinct = [at for at in charges if at not in repeated]
-        if self._explain_net_amount(distinct):
-            counted = [at for at in distinct if at not in self._empty]
-            repeated += [at for at in self._unknown if at not in counted and self._is_figure(at)]
-        proposed |= {at: CHARGE for at in counted if at not in known}
-        return proposed | dict.fromkeys(repeated, IGNORE)
+        distinct = [at for at in charges if at not in repeated and self._whole.values(at)]
+        # Beside a net amount, one fee or the known ones may be all that it includes. The others then repeat them.
+        choices = (distinct, [at for at in distinct if at in known], *([at] for at in distinct if not known))
+        explaining = next((each for each in choices if self._explain_net_amount(each)), None)
+        is_confirmed = explaining is not None
+        if explaining:
+            counted = explaining
+            repeated += [at for at in distinct if at not in explaining]
+        elif len(distinct) == 1:
+            counted = distinct
+        proposed = {at: CHARGE for at in counted if at not in known}
+        return proposed | dict.fromkeys(repeated, IGNORE), is_confirmed
 
-    def _only_describes(self, at: int) -> bool:
-        """Return whether a column is descriptive, or of a kind that other columns already give."""
-        key, missing, places = self._keys[at], self._layout.missing, self._layout.places
-        texts = {text for row in self._sample if (text := unwrapped(text_in(row[at])))}
-        if _OWNER_OR_STATE.search(key) or any(map(NOT_LIVE.match, texts)):
-            return False
-        if "side" in missing and any(key_of(text) in WORDS["side"] for text in texts):
-            return False
-        if texts and all(map(is_date, texts)):
-            dates = [places.get(name) for name in ("trade_date", "settlement_date")]
-            is_traded, is_settled = (at is not None and self._layout.headings[at].is_first_choice for at in dates)
-            return is_traded and (is_settled or bool(_OTHER_DATE.fullmatch(key)))
-        if _REFERENCE.fullmatch(key):
-            return "reference" not in missing
-        if _SECURITY_CODE.fullmatch(key):
-            return "instrument" not in missing
-        return bool(_DESCRIPTIVE.fullmatch(key))
-
-    def _is_figure(self, at: int) -> bool:
-        """Return whether a column has amounts or factors. Whole numbers may be codes of owners or states instead."""
-        numbers = self._column(at)
-        if not numbers or _OWNER_OR_STATE.search(self._keys[at]):
-            return False
-        is_factor = self._keys[at] == "multiplier" or bool(_CHARGE.fullmatch(self._keys[at]))
-        is_amount = any(each != int(each) for each in numbers) or self._is_gross(numbers)
-        return is_factor or is_amount
-
-    def _is_gross(self, numbers: Sequence[Decimal]) -> bool:
-        return [each.copy_abs() for each in numbers] in self._gross_amounts()
-
-    def _keep_trades(self) -> None:
-        """Reduce the sample to purchases and sales, and learn how they write numbers."""
-        if (side := self._layout.places.get("side")) is not None:
-            self._sample = [row for row in self._sample if key_of(unwrapped(text_in(row[side]))) in WORDS["side"]]
-        places = self._layout.places
-        numeric = [places[name] for name in ("quantity", "price", "amount", "gross_amount") if name in places]
-        for row, at in product(self._sample, (*numeric, *self._layout.charges)):
-            self._spelling.observe_number(row[at])
-        self._spelling.decide()
-
-    def _column(self, at: int | None) -> list[Decimal] | None:
-        """Return a column's numbers in the sample, with 0 for an empty cell. None if it has any other text."""
-        if at is None or not self._sample:
-            return None
-        if at not in self._numbers:
-            try:
-                cells = (row[at] for row in self._sample)
-                self._numbers[at] = [Decimal(0 if is_empty(x) else self._spelling.number(x)[0] or 0) for x in cells]
-            except ValueError:
-                self._numbers[at] = None
-        return self._numbers[at]
+    def _repeats_amount(self, at: int) -> bool:
+        amounts = [self._sums([place]) for name, place in self._layout.places.items() if name == "amount"]
+        return any(_agree(self._sums([at]), each) for each in (*self._gross_amounts(), *amounts))
 
     @exactly
     def _sums(self, columns: Collection[int]) -> list[Decimal]:
         """Return the absolute sum of these columns in each row."""
-        numbers = [[Decimal(0)] * len(self._sample), *filter(None, map(self._column, columns))]
+        numbers = [[Decimal(0)] * len(self._sample.rows), *filter(None, map(self._sample.numbers, columns))]
         return [abs(sum(row, Decimal(0))) for row in zip(*numbers, strict=True)]
 
     @exactly
@@ -177,8 +202,8 @@ class Proposals:
     @exactly
     def _gross_amounts(self) -> list[list[Decimal]]:
         """Return the ways in which the sample states gross amounts: as a column, or by a price per unit or percent."""
-        places = self._layout.places
-        gross, quantity, price = (self._column(places.get(name)) for name in ("gross_amount", "quantity", "price"))
+        places, numbers = self._layout.places, self._sample.numbers
+        gross, quantity, price = (numbers(places.get(name)) for name in ("gross_amount", "quantity", "price"))
         found = [[abs(each) for each in gross]] if gross else []
         if quantity and price:
             products = [abs(one * other) for one, other in zip(quantity, price, strict=True)]
@@ -189,19 +214,126 @@ class Proposals:
     def _explain_net_amount(self, charges: Collection[int]) -> bool:
         """Return whether these charges are, in each row, all that the net amount adds to the gross and the interest."""
         at = self._layout.places.get("amount")
-        if at is None or self._layout.headings[at].notation != NET or self._column(at) is None:
+        if at is None or self._layout.headings[at].notation != NET or self._sample.numbers(at) is None:
             return False
         interest = self._layout.places.get("accrued_interest")
         nets, interests = self._sums([at]), self._sums([] if interest is None else [interest])
-        for grosses in self._gross_amounts():
+        # A price is often rounded or foreign, so the gross amount may be in a column that is not known.
+        others = [each for each in self._unknown if hints.AMOUNT.search(self._words[each]) and each not in charges]
+        stated = [self._sums([each]) for each in others if self._sample.numbers(each) and any(self._sums(charges))]
+        for grosses in (*self._gross_amounts(), *stated):
             rests = [abs(net - gross - accrued) for net, gross, accrued in zip(nets, grosses, interests, strict=True)]
             if any(nets) and _agree(rests, self._sums(charges)):
                 return True
         return False
 
+    def judge_settings(self, meanings: dict[int, str]) -> dict[str, Any]:
+        """Return the settings that the values prove, unless the mapping has them."""
+        settings: dict[str, Any] = {"dates": self._find_date_order(), "decimal": self._find_decimal_mark()}
+        if self._roles.table == "trades":
+            settings |= self._judge_signs(meanings)
+            is_open = any(meanings.get(at) == UNDECIDED for at in self._roles.proposed) or any(
+                meanings.get(at, UNDECIDED) == UNDECIDED and hints.IDENTIFIER.search(self._words[at])
+                for at in self._unknown
+            )
+            if "reference" in self._layout.missing and not (is_open or self._format.own_side):
+                settings["references"] = BY_CONTENT
+        settings = {key: value for key, value in settings.items() if value and not getattr(self._format, key)}
+        if words := {name: found for name in ("side", "kind") if (found := self._judge_words(name))}:
+            settings["values"] = words
+        if isins := self._find_isins_in_names():
+            settings["values"] = {**words, "instrument": isins}
+        if self._roles.table == "holdings" and (lines := self._find_lines_without_quantity()):
+            settings["skip"] = lines
+        if "currency" in self._layout.missing and (currency := self._find_shown_currency()):
+            settings["defaults"] = {"currency": currency}
+        return settings
 
-def is_named_as_charge(header: str) -> bool:
-    return _CHARGE.fullmatch(key_of(header)) is not None
+    def _find_isins_in_names(self) -> dict[str, str]:
+        """Return the ISIN of each security that is written with its name, as in ``Osier 2031 (XS9900000019)``."""
+        at = self._layout.places.get("instrument")
+        names = () if at is None else sorted(text for text in self._sample.values(at) if " " in text)
+        found = {name: [*filter(read_isin, re.findall(r"\w+", name))] for name in names}
+        return {name: isins[0] for name, isins in found.items() if len(isins) == 1}
+
+    def _find_lines_without_quantity(self) -> dict[str, list[str]]:
+        """Return the rule that skips lines such as ``Cash`` by name. A security that loses its quantity is refused."""
+        places = self._layout.places
+        if not places.keys() >= {"instrument", "quantity"}:
+            return {}
+        rows = list(zip(self._whole.texts(places["instrument"]), self._whole.texts(places["quantity"]), strict=True))
+        counted = {code for code, quantity in rows if read_isin(code) or any(map(str.isdecimal, quantity))}
+        names = sorted({code for code, _ in rows} - counted)
+        return {self._layout.label(places["instrument"]): names} if names else {}
+
+    def _find_date_order(self) -> str:
+        """Return the order that other rows or columns prove, if the dates that are read leave it open."""
+        places = [at for name, at in self._layout.places.items() if name.endswith("_date")]
+        read = [possible_dates(text) for at in places for text in self._sample.values(at)]
+        if not any(len(set(each.values())) > 1 for each in read) or any(len(each) == 1 for each in read):
+            return ""
+        dated = [at for at in range(len(self._words)) if self._whole.kind(at) is Kind.DATE]
+        readings = [possible_dates(text) for at in dated for text in self._whole.values(at)]
+        proven = {order for each in readings if len(each) == 1 for order in each} - {""}
+        return proven.pop() if len(proven) == 1 else ""
+
+    def _find_decimal_mark(self) -> str:
+        """Return the separator that other rows or columns prove, if the numbers that are read leave it open."""
+        places = [at for name, at in self._layout.places.items() if name in ("quantity", "price", "amount")]
+        texts = [x for at in places for x in self._sample.cells(at) if isinstance(x, str) and re.search("[.,]", x)]
+        is_open = bool(texts) and all(len(decimal_marks(text.lstrip("-"))) == 2 for text in texts)
+        return self._whole.decimal_mark * is_open
+
+    def _find_shown_currency(self) -> str:
+        """Return the currency that all amounts show, as in ``£5.00``. A sign such as ``$`` names none."""
+        at = self._layout.places.get("amount")
+        if at is None or self._sample.numbers(at) is None:
+            return ""
+        shown = {self._sample.spelling.number(text)[1].currencies for text in self._sample.values(at)}
+        return currencies[0] if len(shown) == 1 and len(currencies := shown.pop()) == 1 else ""
+
+    def _judge_signs(self, meanings: dict[int, str]) -> dict[str, Any]:
+        """Return the conventions for signs that every row follows. A few negative rows may be reversals instead."""
+        places, sample = self._layout.places, self._sample
+        counts, amounts = (sample.numbers(places.get(name)) for name in ("quantity", "amount"))
+        if not counts or not amounts:
+            return {}
+        if "side" not in places:  # The cash must move against the securities.
+            rows = [(count, amount) for count, amount in zip(counts, amounts, strict=True) if count]
+            return {"signed": "side" in self._layout.missing and all(count * amount < 0 for count, amount in rows)}
+        sides = [read_entry(text, self._format) for text in sample.texts(places["side"])]
+        sales = [row for row, side in enumerate(sides) if side == "sell"]
+        purchases = [row for row, side in enumerate(sides) if side == "buy"]
+        is_consistent = all(amounts[row] < 0 for row in sales) and all(amounts[row] > 0 for row in purchases)
+        negative = ["proceeds"] * bool(sales and purchases and is_consistent)
+        columns = {*self._layout.charges, *(at for at, meaning in meanings.items() if meaning == CHARGE)}
+        charges = [each for at in columns for each in sample.numbers(at) or () if each]
+        if charges and max(charges) < 0 and self._layout.headings[places["amount"]].notation != NET:
+            negative.append("charges")
+        return {"negative": negative}
+
+    def _judge_words(self, name: str) -> dict[str, str]:
+        """Return the meanings of a column's unknown words. An entry is skipped if none of its rows moves securities."""
+        places, whole = self._layout.places, self._whole
+        if name not in places:
+            return {}
+        terms = [whole.texts(places[each]) for each in ("instrument", "quantity") if each in places]
+        moves: defaultdict[str, bool] = defaultdict(bool)
+        for row, text in enumerate(whole.texts(places[name])):
+            moves[text] |= "quantity" not in places or not any(is_blank(column[row]) for column in terms)
+        given, proposed = self._format.values.get(name, {}), {}
+        for text, moves_securities in moves.items():
+            if key_of(text) in WORDS[name] or match_value(given, text) is not None:
+                continue
+            side, end = hints.guess_side(text)
+            if side and name == "side":
+                is_sentence = len(text.split()) > _MAX_WORDS
+                is_safe = all(hints.guess_side(other)[0] == side for other in moves if other.startswith(text[:end]))
+                proposed[f"{text[:end]}*" if is_sentence and is_safe else text] = side
+            elif not (side or hints.NO_LIVE_TRADE.search(text)):
+                if not moves_securities or hints.is_cash_event(text):
+                    proposed[text] = SKIP
+        return proposed
 
 
 def _agree(these: Sequence[Decimal], those: Sequence[Decimal]) -> bool:

@@ -7,30 +7,30 @@ unless the user ignores it. What only describes is left out, and the report name
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
-from p2pledger.primitives.text.saved_text import binary_format_of, choose_encoding, normalise_spaces
+from p2pledger.primitives.text.saved_text import binary_format_of, choose_encoding
 from p2pledger.services.importing import xls, xlsx
-from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, StatedAmounts
-from p2pledger.services.importing.cells import Cell, plain_reference, text_in
+from p2pledger.services.importing.cells import Cell, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import UNDECIDED, Format
-from p2pledger.services.importing.proposals import Proposals
-from p2pledger.services.importing.quantities import Quotation, resolve_trade
+from p2pledger.services.importing.previews import cells_of, preview_cells
+from p2pledger.services.importing.profiles import Sample, find_contradictions, find_witnesses
+from p2pledger.services.importing.proposals import SampleCollector, propose
 from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
 from p2pledger.services.importing.table import Rows, TableReader, is_number
-from p2pledger.services.importing.vocabulary import CANCELLATIONS, FACE, SCALED, key_of
+from p2pledger.services.importing.text_files import check_shared_encoding, guess_encoding, is_unicode, read_lines
+from p2pledger.services.importing.vocabulary import CANCELLATIONS, SCALED, key_of
 from p2pledger.services.importing.workbook import Worksheet
 
 type Files = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
@@ -46,7 +46,9 @@ _WORKBOOK_READERS: Final = {xlsx.SIGNATURE: xlsx.sheets, xls.SIGNATURE: xls.shee
 _NO_HEADER: Final = f"none of its first {MAX_HEADER_LINE} rows names the columns of {', '.join(TABLES)}"
 _MAX_HEADER_CELLS: Final = 1_024
 _HALF_QUOTED_NOTE: Final = re.compile(r'"[^",;|\t]+" [^",;|\t]+(, [^",;|\t]*)?')
-_UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
+_MARKUP: Final = re.compile(r"\s*(<[!?a-z]|MIME-Version:)", re.IGNORECASE)
+_PROFILED_ROWS: Final = 100
+"""The number of rows whose values must agree with the meanings of their columns."""
 
 
 def read_rows(
@@ -62,37 +64,13 @@ def read_rows(
         stage(staging, files, format or Format(), lambda *_: None)
         for sheet in staging.sheets:
             on_sheet(sheet)
-        for table, columns in TABLES.items():
+        for table in TABLES:
             for row in staging.rows(table, State.NEW):
-                cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
-                if table == "trades":
-                    action, replaces, _, _, amounts, common, _, _, place = row.data[len(columns) :]
-                    try:
-                        cells |= _show_legs(StatedAmounts(*amounts), format or Format()) if amounts else {}
-                    except BadCell as bad:
-                        staging.fail(row, bad.column, bad.cause)
-                        continue
-                    cells["reference"] = plain_reference(cells["reference"])
-                    further = {"action": action, "replaces": plain_reference(replaces), "common_reference": common}
-                    further["place_of_trade"] = " / ".join(place[0]) if place else ""
-                    cells |= {name: cell for name, cell in further.items() if cell}
-                elif table == "instruments":
-                    face_value, quoted_in, _, description = row.data[len(columns) :]
-                    further = {"face_value": face_value, "quoted_in": quoted_in, **description}
-                    cells |= {name: cell for name, cell in further.items() if cell}
-                elif table == "parties" and (broker := row.data[len(columns)]):
-                    cells["broker"] = broker
-                yield table, cells
+                try:
+                    yield table, cells_of(table, row, format or Format())
+                except BadCell as bad:
+                    staging.fail(row, bad.column, bad.cause)
         yield from staging.problems()
-
-
-def _show_legs(amounts: StatedAmounts, format: Format) -> dict[str, str]:
-    """Return a trade's quantity and amount, as far as they are known without the ledger. Raises ``BadCell``."""
-    legs = resolve_trade(amounts, format, Quotation())
-    if legs.doubt and legs.doubt != NO_FACE_VALUE:
-        raise BadCell(*legs.doubt)
-    is_face = legs.is_face_amount and (amounts.price is not None or amounts.quantity_type == FACE)
-    return {"quantity": legs.quantity, "amount": legs.amount, **({"quantity_type": FACE} if is_face else {})}
 
 
 def stage(staging: Staging, files: Files, format: Format, progress: Progress) -> None:
@@ -164,6 +142,9 @@ class _Reader:
             self._staging.problem(source, 0, "", error.strerror or str(error))
         except ValueError as error:
             self._staging.problem(source, error.line if isinstance(error, BadRow) else 0, "", str(error))
+            is_undecoded = isinstance(error, BadRow) and not (own_encoding or self._format.encoding)
+            if is_undecoded and (encoding := guess_encoding(path)):
+                self._staging.sheets.append(Sheet(str(path), proposed_settings={"encoding": encoding}))
 
     def _read_workbook(self, path: Path, whole: int, sheets: Iterable[Worksheet]) -> None:
         staging, format = self._staging, self._format
@@ -196,11 +177,9 @@ class _Reader:
         if what := binary_format_of(beginning):
             raise ValueError(f"it is {what}. Save it as xlsx without a password, or as CSV")
         encoding = choose_encoding(beginning, own_encoding or self._format.encoding)
-        if not own_encoding and not codecs.lookup(encoding).name.startswith("utf") and _has_utf8_letters(path):
-            # An encoding for all files may not be meant for this one, and would change its names without an error.
-            options = f"--encoding {path.name}=utf-8 or {path.name}={encoding}"
-            raise ValueError(f"it could be {encoding} or UTF-8. Name its own encoding: {options}")
-        lines = _lines(path, encoding)
+        if not own_encoding and not is_unicode(encoding):
+            check_shared_encoding(path, encoding)
+        lines = read_lines(path, encoding)
         first = list(islice(lines, MAX_HEADER_LINE))
         if not first:
             raise ValueError("the file is empty")
@@ -208,7 +187,11 @@ class _Reader:
         at, layout = self._header(row for _, _, row in found)
         header, separator, _ = found[at]
         if not layout.table:
-            return self._refuse(source, Sheet(str(path)), [(line, row) for line, _, row in found], _NO_HEADER)
+            if _MARKUP.match("".join(first)):
+                raise ValueError("it is a web page (HTML) or XML. Open it in a spreadsheet, and save it as xlsx or CSV")
+            separator = max(found, key=lambda each: _count_words(each[2]))[1]
+            split = [(line, row) for line, each, row in found if each == separator]
+            return self._refuse(source, Sheet(str(path)), split, _NO_HEADER)
         above = [(line, row) for line, each, row in found if each == separator and line <= header]
         below = rows_below(map(_quote_note, chain(first, lines)), header, separator)
         rows = ((line, _strip_cells(row), "") for line, row in below)
@@ -227,9 +210,12 @@ class _Reader:
 
         The row with the most words is taken as its header for the draft mapping file.
         """
-        worded = ([text for cell in row if (text := text_in(cell)) and not text[0].isdecimal()] for _, row in lines)
-        names = max(worded, key=len, default=[])[:_MAX_HEADER_CELLS]
-        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, columns=dict.fromkeys(names, UNDECIDED)))
+        rows = [row[:_MAX_HEADER_CELLS] for _, row in lines]
+        at = max(range(len(rows)), key=lambda each: _count_words(rows[each]))
+        layout = Layout(rows[at], self._format)
+        proposals, settings = propose(layout, Sample.of_body(rows[at + 1 :], layout, self._format), self._format)
+        columns = {name: UNDECIDED for name in layout.names if name and not name[0].isdecimal()}
+        self._staging.sheets.append(replace(sheet, columns=columns, proposals=proposals, proposed_settings=settings))
         self._staging.problem(source, 0, "", cause)
 
     def _check_cover(self, source: int, lines: _Lines) -> None:
@@ -247,6 +233,7 @@ class _Reader:
         ``top``: the titles, and then the header. ``hidden``: the positions of hidden columns.
         """
         *titles, (header, cells) = top
+        format, problem_count = self._format, self._staging.problem_count
         if any(is_number(cells[at]) for at in layout.places.values() if at < len(cells)):
             self._staging.problem(
                 source, header, "", "the table needs a header, and this row has a number in its place"
@@ -257,10 +244,17 @@ class _Reader:
         self._has_mapped_table |= layout.fits_mapping
         if misfit := layout.misfit():
             self._misfits.append((source, header, misfit, layout.lacks_mapped_column))
-        proposals = Proposals(layout, self._format)
-        rows = proposals.watch(rows)
-        table = TableReader(self._staging, source, layout, self._format, is_csv=not sheet.sheet)
-        if not layout.missing:
+        collector = SampleCollector(layout)
+        rows = collector.watch(rows)
+        first = list(islice(rows, _PROFILED_ROWS))
+        rows, profile = chain(first, rows), Sample.of_body((row for _, row, _ in first), layout, format)
+        contradictions = find_contradictions(layout, layout.table, profile)
+        for at, kind in contradictions.items():
+            cause = f"it would give the {layout.headings[at].meaning}, but has {kind}. Name its meaning in a mapping"
+            self._staging.problem(source, header, layout.label(at)[:60], cause)
+        witnesses = list(find_witnesses(layout, format, profile))
+        table = TableReader(self._staging, source, layout, format, witnesses, is_csv=not sheet.sheet)
+        if not (layout.missing or contradictions):
             texts = [(0, sheet.sheet), *((line, " ".join(map(text_in, row)).strip()) for line, row in titles)]
             table.read(texts, header, rows, self._on_page)
         else:
@@ -272,12 +266,18 @@ class _Reader:
             table.count,
             layout.meanings() | table.unnamed,
             names,
-            (*layout.missing, *["trade_date"] * table.has_only_times),
+            (*layout.missing, *(name for name, at in layout.places.items() if at in contradictions)),
             table.totals,
         )
         lines = tuple(table.left_out), str(table.hidden_rows)
-        summary = Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped), proposals.decide())
-        self._staging.sheets.append(summary)
+        summary = Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped))
+        preview = preview_cells(self._staging, source, layout.table, format)
+        if self._staging.problem_count > problem_count or len(preview) < min(table.count, 3):
+            proposals, settings = propose(layout, Sample.of_body(collector.rows, layout, format), format)
+            summary = replace(summary, proposals=proposals, proposed_settings=settings)
+        accounts = profile.values(layout.places["party"]) if "party" in layout.places else set()
+        account = accounts.pop() if len(accounts) == 1 else ""
+        self._staging.sheets.append(replace(summary, preview=preview, account=account))
 
     def _on_page(self) -> None:
         self._count += PAGE
@@ -325,29 +325,6 @@ def _could_be(column: Column, cell: Cell) -> bool:
     return any(map(str.isdecimal, text)) if column.kind in ("number", "date") else bool(text)
 
 
-def _has_utf8_letters(path: Path) -> bool:
-    """Return whether a file is valid UTF-8 and not plain ASCII."""
-    with path.open(encoding="utf-8") as text:
-        try:
-            return sum(not part.isascii() for part in iter(lambda: text.read(65_536), "")) > 0
-        except UnicodeDecodeError:
-            return False
-
-
-def _lines(path: Path, encoding: str) -> Iterator[str]:
-    """Yield a file's lines, decoded and with normalised spaces.
-
-    Raises ``BadRow`` at the first line that is too long or cannot be decoded.
-    """
-    shown = encoding.upper().removesuffix("-SIG")
-    hint = f"Name its encoding, such as --encoding {path.name}=gb18030 or cp1252, or save it as 'CSV UTF-8'"
-    with path.open(encoding=encoding, errors="surrogateescape") as text:
-        try:
-            for number, line in enumerate(iter(lambda: text.readline(MAX_ROW_LENGTH + 1), ""), start=1):
-                if len(line) > MAX_ROW_LENGTH:
-                    raise BadRow(number, f"a row has more than {MAX_ROW_LENGTH:,} characters")
-                if found := _UNDECODED.search(line):
-                    raise BadRow(number, f"byte {ord(found[0]) & 255:02X} is not valid {shown} text. {hint}")
-                yield normalise_spaces(line.lstrip("\ufeff"))
-        except UnicodeError:  # Bytes below 128 cannot be escaped.
-            raise BadRow(0, f"it is not valid {shown} text, or is cut off. {hint}") from None
+def _count_words(row: Sequence[Cell]) -> int:
+    """Return how many of a row's cells could be headers."""
+    return sum(bool(text := text_in(cell)) and not text[0].isdecimal() for cell in row)

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from decimal import Decimal
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -112,7 +112,9 @@ class Sheet:
     ``?``. ``totals`` has the trades' amounts by currency, without cancellations; or the holdings by instrument.
     ``left_out`` names the lines that are no rows of the table, or says why the whole sheet is none.
     ``hidden_rows`` names the hidden and filtered rows that were read. ``skipped`` counts the rows that the mapping
-    leaves out, by column and value. ``proposals`` has the meanings that a drafted mapping proposes, by header.
+    leaves out, by column and value. ``proposals`` has the meanings that a drafted mapping proposes, by header, and
+    ``proposed_settings`` its other keys. ``preview`` describes up to three rows as they would be booked.
+    ``account`` is the value of the column ``party``, if the first rows all have the same.
     """
 
     file: str
@@ -128,6 +130,9 @@ class Sheet:
     hidden_rows: str = ""
     skipped: Mapping[str, int] = field(default_factory=dict)
     proposals: Mapping[str, str] = field(default_factory=dict)
+    proposed_settings: Mapping[str, Any] = field(default_factory=dict)
+    preview: tuple[str, ...] = ()
+    account: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,6 +35,7 @@ from p2pledger.services.importing.invitations import write_invitations
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, PartialMarket, Position
 from p2pledger.services.importing.mismatches import note_mismatches
+from p2pledger.services.importing.previews import preview_bookings
 from p2pledger.services.importing.reading import Files, stage
 from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Discrepancy, Problem, Report, group_problems
 from p2pledger.services.importing.sending import Sender
@@ -102,7 +103,7 @@ async def import_market(
                 async with remote.connect(node=node) as client:
                     client.max_cached_outcomes = 4 * PAGE  # No outcome is asked for after its page.
                     client.submit_batch_size = PAGE  # Each small message would get a block of its own.
-                    market = await _load_market(remote, client, staging)
+                    market = await load_market(remote, client, staging)
                     is_clerk = await market.find_clerks_firm(format.defaults.get("party", ""))
                     sender = (ApprovalSender if is_clerk else Sender)(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
@@ -118,7 +119,7 @@ async def import_market(
             return report
 
 
-async def _load_market(remote: RemoteNetwork, client: Client, staging: Staging) -> Market:
+async def load_market(remote: RemoteNetwork, client: Client, staging: Staging) -> Market:
     """Load the standing data. Only a large import that names many of the ledger's parties reads them all."""
     is_small = sum(staging.counts(table)[State.NEW] for table in TABLES) <= _MAX_SMALL_ROWS
     max_names = inf if is_small else await estimate_party_count(client) // PARTIES_PER_NAME
@@ -311,7 +312,7 @@ class _Run:
             discrepancies=tuple(discrepancies[:MAX_LISTED]),
             discrepancy_count=len(discrepancies),
             paired=tuple(self._trades.pairing.paired.values()),
-            sheets=tuple(staging.sheets),
+            sheets=tuple(preview_bookings(staging, self._market) if sender.is_dry_run else staging.sheets),
             corrections=self._trades.corrections.listed(is_sent=not sender.is_dry_run),
             unknown={kind: tuple(values) for kind, values in staging.unknown.items()},
         )

@@ -123,6 +123,15 @@ class Staging:
         self._sources.append((file, sheet))
         return len(self._sources) - 1
 
+    def find_source(self, file: str, sheet: str) -> int:
+        return self._sources.index((file, sheet))
+
+    def first_rows(self, source: int, count: int) -> list[Row]:
+        """Return the first rows of a file or sheet that have no problem so far."""
+        bad = _listed((State.UNREADABLE, State.FAILED))
+        query = f"SELECT {_ROW} FROM rows WHERE source = ? AND state NOT IN ({bad}) ORDER BY id LIMIT ?"
+        return list(map(_row, self._sql.execute(query, (source, count))))
+
     def add(self, table: str, source: int, line: int, data: Any) -> None:
         self.add_all(table, source, [(line, State.NEW, data)])
 

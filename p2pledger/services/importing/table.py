@@ -21,15 +21,14 @@ from p2pledger.services.importing.cells import (
     Spelling,
     UnknownValue,
     is_empty,
-    match_value,
-    normalise_value,
     text_in,
-    unwrapped,
 )
 from p2pledger.services.importing.columns import COLUMNS, TABLES
 from p2pledger.services.importing.layout import Heading, Layout
-from p2pledger.services.importing.mapping import EMPTY, IGNORE, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.mapping import EMPTY, IGNORE, UNDECIDED, Format
+from p2pledger.services.importing.profiles import Witness
 from p2pledger.services.importing.rows import TERMS, RowReader
+from p2pledger.services.importing.skips import SkipRules
 from p2pledger.services.importing.staging import PAGE, BadCell, Staging, State
 from p2pledger.services.importing.vocabulary import (
     CANCELLATIONS,
@@ -62,7 +61,6 @@ _MAX_COMPARED_GROUPS: Final = 200
 _HALF_A_CENT: Final = Decimal("0.005")
 """The tolerance of a total, since spreadsheets add in binary floating point."""
 _NOTE: Final = re.compile(r"\D[:：]|^\W*end of ", re.IGNORECASE)
-_TIME_OF_DAY: Final = re.compile(r"\d\d?:\d\d(:\d\d)?")
 _NO_NUMBER: Final = ("", NO_UNIT)
 
 
@@ -102,7 +100,17 @@ class TableReader:
     After ``read``: ``count`` has the rows, ``totals`` their sums, and ``left_out`` names the other lines.
     """
 
-    def __init__(self, staging: Staging, source: int, layout: Layout, format: Format, *, is_csv: bool) -> None:
+    def __init__(
+        self,
+        staging: Staging,
+        source: int,
+        layout: Layout,
+        format: Format,
+        witnesses: Sequence[Witness],
+        *,
+        is_csv: bool,
+    ) -> None:
+        self._witnesses = witnesses
         self._staging, self._source, self._layout, self._format = staging, source, layout, format
         self._is_csv, self._table, self._columns = is_csv, layout.table, COLUMNS[layout.table]
         is_latin = all(max(name, default="") < "\u2e80" for name in layout.names)
@@ -115,8 +123,6 @@ class TableReader:
         self.skipped = Counter[str]()
         self.unnamed: dict[str, str] = {}
         """The columns that have cells but no header, for the draft of a mapping."""
-        self.has_only_times = False
-        """Whether the column that was taken for the trade date has times of day instead."""
         self._stated: list[tuple[int, Cell]] = []
         self._left_out: defaultdict[str, _Lines] = defaultdict(_Lines)
         self.hidden_rows = _Lines()
@@ -151,14 +157,12 @@ class TableReader:
 
     def survey(self, rows: Rows) -> None:
         """Note the unknown words and unnamed columns of a table that lacks a column, for the draft of a mapping."""
-        layout, rules = self._layout, self._skip_rules()
+        layout, rules = self._layout, SkipRules(self._layout, self._format)
         words = [(at, self._reader(name)) for name, at in layout.places.items() if name in WORDS]
         for line, row, _ in rows:
             if self._skips(rules, line, row):
                 continue
             self.unnamed |= {f"#{at + 1}": UNDECIDED for at in layout.unnamed if _at(row, at)}
-            if (at := layout.places.get("trade_date")) is not None:
-                self.has_only_times |= bool(_TIME_OF_DAY.fullmatch(unwrapped(text_in(_at(row, at)))))
             for at, read in words:
                 try:
                     read(_at(row, at))
@@ -166,31 +170,11 @@ class TableReader:
                     if isinstance(error, UnknownValue):
                         self._staging.note_unknown(error.kind, error.value)
 
-    def _skip_rules(self) -> list[tuple[int, str, dict[str, str]]]:
-        """Return the position, the header and the mapping's values of each column by which rows are skipped."""
-        layout, format = self._layout, self._format
-        given = [(layout.find(key), key, dict.fromkeys(values, SKIP)) for key, values in format.skip.items()]
-        given *= format.table in ("", self._table)
-        given += [
-            (at, layout.label(at), dict(format.values.get(name, {})))
-            for name, at in layout.places.items()
-            if name in WORDS
-        ]
-        return [
-            (at, header, {normalise_value(text): meant for text, meant in values.items()})
-            for at, header, values in given
-            if at is not None and SKIP in values.values()
-        ]
-
-    def _skips(self, rules: list[tuple[int, str, dict[str, str]]], line: int, row: Sequence[Cell]) -> bool:
-        for at, header, values in rules:
-            cell = _at(row, at)
-            key = match_value(values, unwrapped(text_in(cell))) if cell[:1] != ("fault",) else None
-            if key is not None and values[key] == SKIP:
-                self.skipped[what := f"{header} = {key or '(empty)'}"] += 1
-                self._leave_out(what, line)
-                return True
-        return False
+    def _skips(self, rules: SkipRules, line: int, row: Sequence[Cell]) -> bool:
+        if what := rules.match(row):
+            self.skipped[what] += 1
+            self._leave_out(what, line)
+        return bool(what)
 
     def _problem(self, line: int, column: str, cause: str) -> None:
         self._is_whole = False
@@ -248,7 +232,7 @@ class TableReader:
             if (each.meaning == DESCRIBES and (self._lacks_action or actions))
             or (each.meaning == IGNORE and CLASSIFIER.search(names[at]))
         ]
-        rules, summed = self._skip_rules(), layout.places.get(self._summed)
+        rules, summed = SkipRules(layout, self._format), layout.places.get(self._summed)
         page: list[Any] = []
         notes: list[tuple[int, str]] = []
         previous, is_closed = header, False
@@ -316,6 +300,9 @@ class TableReader:
                     if not is_empty(_at(row, at)):
                         cause = f'the mapping calls the column "{EMPTY}", but this cell is not. Name its meaning there'
                         self._problem(line, layout.label(at)[:60], cause)
+                for witness in self._witnesses:
+                    if cause := witness.object_to(_at(row, witness.at)):
+                        self._problem(line, layout.label(witness.at)[:60], cause)
                 for at in remarks:
                     if _is_cancelled_text(remark := _at(row, at)) and not any(_at(row, each) for each in actions):
                         how = "Name the column as status in a mapping, or skip such rows"

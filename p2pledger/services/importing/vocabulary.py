@@ -83,6 +83,7 @@ _PRICE: Final = (
 )
 _PRICE_CURRENCY: Final = "price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种"
 _INTEREST: Final = "accrued interest, accrued int, accrued, Stückzinsen, 应计利息总额 | 应计利息"
+_ORDER_NUMBERS: Final = "order id, order no, Auftragsnummer, Auftrags-Nr, Ordernummer, 合同编号, 委托编号"
 _CODES: Final = "local code, ticker, symbol, SEDOL, CUSIP, WKN"
 _REMARKS: Final = (
     "#, no, nr, row, line, lfd Nr, Pos, 序号, comment, comments, remark, remarks, note, notes, narrative, description, "
@@ -146,7 +147,7 @@ HEADERS: Final = {
         "our reference, deal id, deal no, deal ref, ticket, ticket no, transaction id, transaction ref, Referenz, "
         "Referenznummer, Referenz-Nr, Ref-Nr, Geschäftsnummer, Geschäfts-Nr, Geschäftsreferenz, Belegnummer, Beleg-Nr, "
         "Abrechnungsnummer, 成交编号, 交易编号, 成交序号, 流水号, 交易流水号, 业务编号, 参考号 "
-        "| id, order id, order no, Auftragsnummer, Auftrags-Nr, Ordernummer, 编号, 合同编号, 委托编号",
+        f"| id, 编号, {_ORDER_NUMBERS}",
         trade_date="trade date, trade dt, trade day, deal date, transaction date, execution date, T/D, Handelstag, "
         "Handelsdatum, Schlusstag, Geschäftstag, Abschlussdatum, Abschlusstag, Ausführungstag, 成交日期, 交易日期, "
         "交易日, 成交日 | date, trade time, execution time, executed at, timestamp, Datum, Handelszeit, "
@@ -197,6 +198,9 @@ HEADERS: Final = {
     ),
 }
 """For each table, maps a header's lookup key to its meaning and whether it is a first choice for that meaning."""
+
+ORDER_NUMBERS: Final = frozenset(map(key_of, _ORDER_NUMBERS.split(",")))
+"""The headers of an order's number. All fills of the order share it, so only a mapping makes it a reference."""
 
 VENUE_HEADERS: Final = frozenset(map(key_of, ("venue", "MIC", "Handelsplatz", "Börsenplatz", "交易场所")))
 """The descriptive headers that also give a side its place of trade. "Exchange" or "market" may mean the listing."""

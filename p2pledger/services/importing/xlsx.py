@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
 from p2pledger.primitives.text.parsers import MAX_DEPTH, MAX_DOCUMENT_BYTES, MAX_ROW_LENGTH, MAX_TABLE_BYTES
-from p2pledger.services.importing.cells import Cell
+from p2pledger.services.importing.cells import Cell, error_cell
 from p2pledger.services.importing.workbook import (
     STALE_CELL,
     STRUCK_CELL,
@@ -42,6 +42,8 @@ _SMALL_BYTES: Final = 4 * 2**20
 _MAX_MERGED: Final = 100_000
 _MERGED: Final = re.compile(rb"""mergeCell ref=["']([A-Z]{1,3})(\d{1,7}):[A-Z]{1,3}(\d{1,7})["']""")
 _NAMESPACE: Final = "{http://schemas.openxmlformats.org/spreadsheetml/2006/main}"
+_STRICT: Final = b"//purl.oclc.org/ooxml/"
+"""The beginning of the namespaces of a strict workbook (ISO 29500), which openpyxl does not know."""
 _FORMULA: Final = f"{_NAMESPACE}f"
 _STRIKE: Final = f"{_NAMESPACE}strike"
 _TEXT: Final = f"{_NAMESPACE}t"
@@ -72,7 +74,7 @@ def sheets(path: Path, *, reads_struck: bool = False) -> Iterator[Worksheet]:
     """Yield each sheet. Raises ValueError for a file that cannot be read."""
     require_openpyxl()
     from openpyxl.reader.excel import ExcelReader
-    from openpyxl.xml.constants import ARC_STYLE, SHARED_STRINGS
+    from openpyxl.xml.constants import ARC_ROOT_RELS, ARC_STYLE, SHARED_STRINGS
 
     with ExitStack() as stack:
         with translate_errors("xlsx"):
@@ -80,6 +82,8 @@ def sheets(path: Path, *, reads_struck: bool = False) -> Iterator[Worksheet]:
             file = stack.enter_context(path.open("rb"))  # Given a path, openpyxl insists on the file name's extension.
             reader: Any = ExcelReader(file, read_only=True, keep_links=False)
             reader.read_manifest()
+            if ARC_ROOT_RELS in reader.valid_files and _STRICT in reader.archive.read(ARC_ROOT_RELS):
+                raise ValueError("it is in the format Strict Open XML. Save it as an ordinary Excel workbook")
             reader.read_workbook()
             book = _Book(reader.archive, stack.enter_context(closing(_SharedStrings())), {}, {})
             if part := reader.package.find(SHARED_STRINGS):
@@ -234,6 +238,8 @@ def _read_cell(book: _Book, element: Any, style: Style) -> Cell:
         value = None if (item := element.find(_INLINE_TEXT)) is None else _text(item)
     elif value is None:
         pass
+    elif kind == "e":
+        return error_cell(value)
     elif kind == "s":
         value = book.strings[int(value)]
     elif kind == "n":

@@ -17,7 +17,9 @@ def test_an_imported_investor_registers_and_reads_the_validators(market: Market)
     key, parties, file = (market.home / name for name in ("Ida/keys/Ida.json", "parties.csv", "ida.draft"))
     public_key = KeyFile.load(key).keypair.public_key.hex()
     parties.write_text(f"name,roles,country,public_key\nIda,investor,DE,{public_key}\n")
-    assert "Send each new party its invitation" in market.tried("A", "import", parties).talk
+    advice = market.tried("A", "import", parties).talk
+    assert "Send each new party its invitation" in advice
+    assert "draft sign" not in advice
 
     draft, *_, account = market.tried("A", "draft", "list", "A").data.splitlines()[1].split()
     market.at("A", "draft", "sign", draft, account, "--draft", file)

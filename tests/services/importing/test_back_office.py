@@ -370,4 +370,6 @@ def test_a_formulas_placeholder_is_no_delivery_free_of_payment(tmp_path: Path) -
 def test_dates_that_a_spreadsheet_may_have_swapped_are_refused(tmp_path: Path) -> None:
     book = book_of({"Trade Date": date(2026, 11, 12), "Value Date": "15/12/2026"})  # It was 11/12/2026.
     expect(saved(book, tmp_path), "trade_date: the spreadsheet converted only the ambiguous dates to date cells")
+    expect(saved(book, tmp_path, dates="dmy"), "day and month may be swapped")
+    book = book_of({"Trade Date": "2026-11-12", "Value Date": "15/12/2026"})
     expect(saved(book, tmp_path, dates="dmy"), {"trade_date": "2026-11-12", "settlement_date": "2026-12-15"})

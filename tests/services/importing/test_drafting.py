@@ -29,6 +29,16 @@ def test_fees_balances_and_cash_events_are_proposed(desk):
     assert desk.holdings(BO) == (4, 460.5)
 
 
+def test_a_dry_run_shows_rows_in_the_names_and_units_of_the_ledger(desk):
+    rows = [f"{name};investor;DE;" for name in ("Ann", "Bo", "Cy", "Sören")]
+    parties, *_ = desk.run(dry_run=True, parties=rows, holdings=[]).sheets
+    assert parties.preview[0] == "row 5: Sören is investor in DE"
+    desk.run().check()
+    text = draft(desk, "Ref,Date,B/S,ISIN,Qty,Amount", *(f"{at},{TODAY},Sell,{BOND},4,40" for at in range(5)))
+    sale = f"{ANN} sells 4 Bond ({BOND}@CCDC) to {BO} for 40.00 CNY@ICBC, traded {TODAY}, settling {TODAY}"
+    assert [line for line in text.splitlines() if " sells " in line] == [f"#   row {at}: {sale}" for at in (2, 3, 4)]
+
+
 def test_a_setting_is_offered_only_for_a_problem_and_many_codes_are_one_question(desk):
     desk.run().check()
     header = "Ref,Date,B/S,Security,Qty,Amount"

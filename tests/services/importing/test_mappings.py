@@ -194,7 +194,7 @@ def test_a_side_finds_its_rows_without_references_on_a_closed_network(desk):
 def test_an_open_order_is_not_a_trade(tmp_path, headers, other, lists_orders):
     rows = [f"{TODAY},Sell,1,50,T{at},{TODAY},{status}" for at, status in enumerate(("Open", "PENDING", other))]
     text = "\n".join([f"Trade Date,B/S,Qty,Amount,{headers}", *rows])
-    format = {"defaults": DEFAULTS, "columns": {headers.rpartition(",")[2]: "status"}}
+    format = {"defaults": DEFAULTS, "columns": {headers.rpartition(",")[2]: "status", "Order ID": "reference"}}
     refused = [(row, "unfilled order" in cause) for row, _, cause in problems(read(tmp_path, text, **format))]
     assert refused == [(2, True), (3, True)] * lists_orders
     decided = read(tmp_path, text, values={"status": {"Open": "skip", "PENDING": "new"}}, **format)

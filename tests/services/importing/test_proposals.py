@@ -26,7 +26,9 @@ def proposals(folder, text):
         ("Gross Amount,Commission,Execution Commission,Clearing Commission", "500,1,1,0", "ignore ignore", "501"),
         ("Gross Amount,Venue Levy,Clearing Fee,Transaction Costs", "500,1,2,3", "ignore ignore charge", "503"),
         ("Gross Amount,Commission,Venue Levy,Total Fees", "500,1,2,3", "charge ignore", "503"),
-        ("Net Amount,Venue Levy,Clearing Fee,Exit Fee", "503,1,2,0", "charge charge ignore", "503"),
+        ("Gross Amount,Venue Levy", "500,1", "charge", "501"),
+        ("Net Amount,Commission,Broker Costs", "503,3,3", "ignore", "503"),
+        ("Net Amount,Venue Levy,Clearing Fee,Exit Fee", "503,1,2,0", "charge charge empty", "503"),
         ("Net Amount,Commission,Execution Commission,Other Commission", "503,3,1,2", "ignore ignore", "503"),
     ],
 )
@@ -40,7 +42,7 @@ def test_each_charge_counts_once(tmp_path, header, row, meanings, amount):
 @pytest.mark.parametrize(
     ("header", "rows"),
     [
-        ("Gross Amount,Venue Levy", ["500,1"]),
+        ("Gross Amount,Venue Levy,Clearing Fee", ["500,1,2"]),
         ("Gross Amount,Commission,Execution Commission", ["500,1,1"]),
         ("Net Amount,Venue Levy,Clearing Fee", ["503,1,2", "503,3,2"]),
         ("Gross Amount,Venue Levy,Clearing Fee,Transaction Costs", ["500,1,2,3", "500,1,2,4"]),
@@ -52,15 +54,15 @@ def test_charges_that_add_up_to_no_total_stay_questions(tmp_path, header, rows):
 
 def test_only_columns_that_can_change_what_settles_stay_questions(tmp_path):
     asked = {
-        "Client": "7",
-        "Règlement": "2026-03-04",
+        "Jour": "2026-03-04",
         "Annulé": "1",
         "Orig Order ID": "8",
         "Issuer Note": "Void",
     }
     harmless = {"Report Date": "2026-03-03", "Exec ID": "a.1", "FIGI": "X", "Realized PnL": "2", "Mark": "50.25"}
-    cells = {"Net Amount": "500", **asked, **harmless}
-    assert proposals(tmp_path, table(",".join(cells), ",".join(cells.values()))) == dict.fromkeys(harmless, "ignore")
+    cells = {"Net Amount": "500", "Client": "7", **asked, **harmless}
+    found = proposals(tmp_path, table(",".join(cells), ",".join(cells.values())))
+    assert found == {"Client": "party", **dict.fromkeys(harmless, "ignore")}
 
 
 def test_an_empty_column_is_left_out_until_it_is_filled(tmp_path):

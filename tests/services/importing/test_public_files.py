@@ -80,7 +80,7 @@ def test_a_draft_has_at_most_ten_questions(shared_data, desk, name):
     (mapping := desk.folder / "mapping.toml").write_text(answered, "utf-8")
     drafted = Format.load(mapping)
     asked = {header: name for header, name in full.columns.items() if name in ("currency", "trade_date")}
-    asked |= {"IBCommission": "charge"}  # No total in its file confirms it.
+    asked |= {header: "ignore" for header, name in drafted.columns.items() if name == "party"}
     settings = {key: getattr(full, key) for key in ("defaults", "references", "charges", "negative", "round_amounts")}
     skip = full.skip if name == "ibtrades.csv" else {}
     rows = list(read_rows(path, replace(drafted, columns=drafted.columns | asked, skip=skip, **settings)))

@@ -1,0 +1,101 @@
+"""Shows staged rows: as cells, and as sentences by which a user can check how a file was understood."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from decimal import Decimal
+from typing import Final
+
+from p2pledger.primitives.text.dates import day_text
+from p2pledger.services.importing.arithmetic import NO_FACE_VALUE, StatedAmounts
+from p2pledger.services.importing.booking import ImportedTrade
+from p2pledger.services.importing.cells import plain_reference
+from p2pledger.services.importing.columns import TABLES
+from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.quantities import Quotation, resolve_trade
+from p2pledger.services.importing.report import Sheet
+from p2pledger.services.importing.staging import BadCell, Row, Staging
+from p2pledger.services.importing.vocabulary import FACE
+
+_PREVIEW_ROWS: Final = 3
+
+
+def cells_of(table: str, row: Row, format: Format) -> dict[str, str]:
+    """Return the cells of a row that has been read, but not checked against the ledger. Raises ``BadCell``."""
+    columns = TABLES[table]
+    cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
+    further = {}
+    if table == "trades":
+        action, replaces, _, _, amounts, common, _, _, place = row.data[len(columns) :]
+        cells |= _show_legs(StatedAmounts(*amounts), format) if amounts else {}
+        cells["reference"] = plain_reference(cells["reference"])
+        further = {"action": action, "replaces": plain_reference(replaces), "common_reference": common}
+        further["place_of_trade"] = " / ".join(place[0]) if place else ""
+    elif table == "instruments":
+        face_value, quoted_in, _, description = row.data[len(columns) :]
+        further = {"face_value": face_value, "quoted_in": quoted_in, **description}
+    elif table == "parties":
+        further = {"broker": row.data[len(columns)]}
+    return cells | {name: cell for name, cell in further.items() if cell}
+
+
+def _show_legs(amounts: StatedAmounts, format: Format) -> dict[str, str]:
+    """Return a trade's quantity and amount, as far as they are known without the ledger. Raises ``BadCell``."""
+    legs = resolve_trade(amounts, format, Quotation())
+    if legs.doubt and legs.doubt != NO_FACE_VALUE:
+        raise BadCell(*legs.doubt)
+    is_face = legs.is_face_amount and (amounts.price is not None or amounts.quantity_type == FACE)
+    return {"quantity": legs.quantity, "amount": legs.amount, **({"quantity_type": FACE} if is_face else {})}
+
+
+def preview_cells(staging: Staging, source: int, table: str, format: Format) -> tuple[str, ...]:
+    """Describe three rows as the file has them. Names that a wrong encoding could have changed come first."""
+    has_names = table in ("parties", "instruments")
+    lines = []
+    for row in staging.first_rows(source, 1_000 if has_names else 10 * _PREVIEW_ROWS):
+        with suppress(BadCell):
+            lines.append(f"row {row.line}: {_describe_cells(table, cells_of(table, row, format))}")
+    return tuple((sorted(lines, key=str.isascii) if has_names else lines)[:_PREVIEW_ROWS])
+
+
+def _describe_cells(table: str, cells: dict[str, str]) -> str:
+    if table == "parties":
+        return f"{cells['name']} is {cells['roles'].lower()} in {cells['country']}"
+    if table == "instruments":
+        return f"{cells['instrument']} in {cells['register']} is {cells['name']}"
+    face = "a face amount of " * ("quantity_type" in cells)
+    delivery = f"{face}{Decimal(cells['quantity']):,f} {cells['instrument']}"
+    if table == "holdings":
+        return f"{cells['party']} holds {delivery}"
+    payment = f"{Decimal(cells['amount']):,f} {cells['currency']}"
+    days = cells["trade_date"], cells["settlement_date"]
+    return _describe_trade(cells.get("action", ""), cells["seller"], delivery, cells["buyer"], payment, *days)
+
+
+def _describe_trade(action: str, seller: str, delivery: str, buyer: str, payment: str, traded: str, due: str) -> str:
+    terms = f"{seller} sells {delivery} to {buyer} for {payment}, traded {traded}, settling {due}"
+    return f"{action}: {terms}" if action else terms
+
+
+def preview_bookings(staging: Staging, market: Market) -> Iterator[Sheet]:
+    """Yield the sheets. Those with checked holdings or trades describe them in the ledger's units and names."""
+    for sheet in staging.sheets:
+        lines = []
+        if sheet.table in ("holdings", "trades"):
+            rows = staging.first_rows(staging.find_source(sheet.file, sheet.sheet), _PREVIEW_ROWS)
+            checked = (row for row in rows if isinstance(row.data, tuple))
+            lines = [f"row {row.line}: {_describe_booking(sheet.table, row, market)}" for row in checked]
+        yield replace(sheet, preview=tuple(lines)) if lines else sheet
+
+
+def _describe_booking(table: str, row: Row, market: Market) -> str:
+    if table == "holdings":
+        account, asset, units = row.data
+        return f"{market.name(account)} holds {market.amount(asset, units)}"
+    trade = ImportedTrade(*row.data)
+    delivery, payment = market.amount(trade.asset, trade.quantity), market.amount(trade.money, trade.amount)
+    days = day_text(trade.trade_day), day_text(trade.settle_day)
+    return _describe_trade(trade.action, market.name(trade.seller), delivery, market.name(trade.buyer), payment, *days)

@@ -1,0 +1,351 @@
+"""Finds the kind of an unknown table, and the columns that state its rows' terms, for the draft of a mapping.
+
+A column is proposed only if its values fit: by their kind, and for numbers by quantity times price. The header's
+hints choose among the columns that fit. Where two columns fit and differ, none is proposed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from decimal import Decimal
+from typing import Final
+
+from p2pledger.primitives.decimals import QUOTIENT, exactly
+from p2pledger.services.importing import hints
+from p2pledger.services.importing.cells import match_value, possible_dates
+from p2pledger.services.importing.columns import COLUMNS
+from p2pledger.services.importing.layout import Layout
+from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
+from p2pledger.services.importing.profiles import Kind, Sample, find_contradictions, is_blank, read_side
+from p2pledger.services.importing.vocabulary import CHARGE, DESCRIBES, NET, WORDS, key_of
+
+_MIN_FITTING_SHARE: Final = 0.8
+_SLACK: Final = Decimal("0.05")
+"""The share by which an amount may differ from quantity times price, beyond the row's charges."""
+_HALF: Final = Decimal("0.5")
+"""The share of an amount that charges may explain. Any small number would otherwise fit."""
+_HUNDREDTH: Final = Decimal("0.01")
+"""The factor of a price in percent or in pence."""
+
+
+def read_entry(text: str, format: Format) -> str:
+    """Return the side that a cell means, by the mapping, the vocabulary or a hint; "" if it means none."""
+    values = format.values.get("side", {})
+    if (key := match_value(values, text)) is not None and values[key] != UNDECIDED:
+        return read_side(values[key])
+    return read_side(text) or hints.guess_side(text)[0]
+
+
+class Roles:
+    """``table`` is "" if the values leave it open. ``proposed`` has the meanings that differ from the layout's.
+
+    ``released`` are the columns that cannot have the meaning of their header. ``sample`` has only the rows of trades.
+    ``side`` is the column that speaks of buying and selling, even if the mapping says that the table lists holdings.
+    """
+
+    def __init__(self, layout: Layout, sample: Sample, format: Format) -> None:
+        self.sample, self._format = sample, format
+        self._words = [hints.words_of(name) for name in layout.names]
+        self._layout = Layout(layout.names, replace(format, table="trades"), table="trades")
+        self._meanings = [each.meaning for each in self._layout.headings]
+        self.proposed: dict[int, str] = {}
+        self.released: set[int] = set()
+        self.side = side = self._find_side()
+        self.table = format.table or self._choose_table(layout, side)
+        if format.table and layout.table not in ("", format.table):
+            self.table = layout.table
+        if self.table not in ("trades", "holdings"):
+            return
+        self._layout = Layout(layout.names, replace(format, table=self.table), table=self.table)
+        self._meanings = [each.meaning for each in self._layout.headings]
+        for at in self._layout.unnamed:
+            self._meanings[at] = UNDECIDED
+        self._release(find_contradictions(self._layout, self.table, sample))
+        if self.table == "trades":
+            self._propose_for_trades(side)
+        else:
+            self._propose_for_holdings()
+
+    def _choose_table(self, layout: Layout, side: int | None) -> str:
+        may_be_trades = layout.table == "holdings" and any(each.meaning == UNDECIDED for each in layout.headings)
+        if layout.table == "parties" or (layout.table and not (layout.missing or may_be_trades)):
+            return layout.table
+        dates = [at for at in range(len(self._words)) if self.sample.kind(at) is Kind.DATE]
+        if side is not None or {"seller", "buyer", "counterparty"} & set(self._meanings):
+            return "trades"
+        counts = [at for at in self._hinted(hints.QUANTITY, range(len(self._words))) if self._is_number(at)]
+        counts = counts or [at for name, at in layout.places.items() if name == "quantity"]
+        if not counts:
+            return layout.table * ("table" not in layout.missing)
+        events = [at for at in dates if not hints.OTHER_DATE.search(self._words[at])]
+        if len(events) > 1 and self._hinted(hints.SETTLEMENT_DATE, events):
+            return "trades"
+        if events and any(each < 0 for at in counts for each in self.sample.numbers(at) or ()):
+            return "trades"
+        is_dated = any(len(self.sample.values(at)) > 1 or hints.TRADE_DATE.search(self._words[at]) for at in events)
+        if is_dated or (events and len(self.sample.rows) < 2):
+            return "trades" * ("side" in layout.places and "table" not in layout.missing)
+        return "holdings"
+
+    def _find_side(self) -> int | None:
+        """Return the column that tells purchases from sales. One that does so in a single word is preferred."""
+        ranks, counts = {}, [self.sample.texts(at) for at in self._having("quantity")]
+        row_count = sum(not is_blank(text) for text in counts[0]) if counts else len(self.sample.rows)
+        for at, meaning in enumerate(self._meanings):
+            if self._layout.headings[at].is_mapped:
+                if meaning == "side":
+                    return at
+            elif meaning in ("side", "kind", "action", UNDECIDED, DESCRIBES):
+                is_hinted = meaning in ("side", "kind", "action") or bool(hints.SIDE.search(self._words[at]))
+                entries = [text for text in self.sample.texts(at) if is_hinted or len(text) > 1]
+                sides = [text for text in entries if read_entry(text, self._format)]
+                if sides and (is_hinted or 2 * len(sides) > row_count):
+                    ranks[at] = (is_hinted, len(sides), meaning == "side", -max(map(len, sides)))
+        return max(ranks, key=ranks.__getitem__, default=None)
+
+    def _propose_for_trades(self, side: int | None) -> None:
+        if side is not None:
+            self._release(at for at in self._having("kind") if not self._has_words(at, "kind"))
+            self._assign("side", side)
+            trades = self.sample.select(read_entry(text, self._format) for text in self.sample.texts(side))
+            self.sample = trades if trades.rows else self.sample
+        self._propose_instrument()
+        self._propose_dates()
+        self._propose_reference()
+        self._propose_parties()
+        quantity, price = self._propose_quantity_and_price()
+        for at in self._hinted(hints.INTEREST, self._free(Kind.NUMBER))[:1] * (not self._having("accrued_interest")):
+            self._assign("accrued_interest", at)
+        amount = self._propose_amount(quantity, price)
+        self._propose_currencies(amount, price)
+        if not self._having("status"):
+            states = self._hinted(hints.STATE, self._free(Kind.TEXT))
+            self._assign("status", self._single([at for at in states if self._has_words(at, "status")]))
+
+    def _propose_for_holdings(self) -> None:
+        self._propose_instrument()
+        self._propose_parties()
+        quantity, price = self._propose_quantity_and_price()
+        if quantity is not None and price is not None and not self._having("market_value"):
+            values = [at for at in self._free(Kind.NUMBER) if not hints.COST.search(self._words[at])]
+            self._assign("market_value", next((at for at in values if self._fits(quantity, price, at)), None))
+
+    def _propose_instrument(self) -> None:
+        known, isins = self._having("instrument"), self._free(Kind.ISIN)
+        isins = [at for at in isins if not hints.OTHER_SECURITY.search(self._words[at])]
+        coded = [at for at in known if (values := self.sample.values(at)) and not any(" " in x for x in values)]
+        codes = self._hinted(hints.SECURITY_CODE, self._free(Kind.TEXT, Kind.NUMBER, Kind.CURRENCY, Kind.SIDE))
+        codes = [at for at in codes if not hints.OTHER_SECURITY.search(self._words[at])]
+        known_isins = [at for at in known if self.sample.kind(at) is Kind.ISIN]
+        if "instrument" not in self._format.defaults:
+            self._assign("instrument", next(iter((*known_isins, *isins, *coded, *codes)), None))
+
+    def _propose_dates(self) -> None:
+        settled = self._hinted(hints.SETTLEMENT_DATE, self._free(Kind.DATE))
+        self._assign("settlement_date", self._single(self._having("settlement_date") or settled))
+        dates = [at for at in self._free(Kind.DATE) if at not in settled]
+        events = [at for at in dates if not hints.OTHER_DATE.search(self._words[at])]
+        candidates = self._having("trade_date") or self._hinted(hints.TRADE_DATE, events) or events or dates
+        if candidates and all(self._days(at) == self._days(candidates[0]) for at in candidates):
+            self._assign("trade_date", candidates[0])
+
+    def _days(self, at: int) -> list[dict[str, str]]:
+        return [possible_dates(text) for text in self.sample.texts(at)]
+
+    def _propose_reference(self) -> None:
+        """Propose a column that identifies each trade. The fills of an order share its number."""
+        if self._format.references == BY_CONTENT:
+            return
+        self._release(at for at in self._having("reference") if not self._may_identify(at))
+        known = [at for at in self._having("reference") if not self._layout.is_order_number(at)]
+        hinted = self._hinted(hints.REFERENCE, self._free(Kind.TEXT, Kind.NUMBER))
+        distinct = [at for at in hinted if self._may_identify(at) and self._is_distinct(at)]
+        if found := known or distinct:
+            self._assign("reference", found[0])
+        for at in filter(self._layout.is_order_number, self._having("reference")):
+            # Earlier imports may have used a number that never repeats, and their trades must not enter again.
+            self.proposed[at] = UNDECIDED if self._is_distinct(at) else IGNORE
+
+    def _may_identify(self, at: int) -> bool:
+        values, max_bytes = self.sample.values(at), COLUMNS["trades"]["reference"].max_bytes
+        return bool(values) and all(len(text.encode()) <= max_bytes for text in values)
+
+    def _is_distinct(self, at: int) -> bool:
+        return len(self.sample.values(at)) == len(self.sample.rows)
+
+    def _propose_parties(self) -> None:
+        """Propose the account as the party, so that a later file with another account is not booked to this one."""
+        names = self._free(Kind.TEXT, Kind.NUMBER)
+        if self.table == "trades" and not self._having("counterparty"):
+            self._assign("counterparty", self._single(self._hinted(hints.COUNTERPARTY, names)))
+        owners = [at for at in self._hinted(hints.OWNER, names) if not hints.NO_OWNER.search(self._words[at])]
+        owners = self._having("party") or [at for at in owners if all(self.sample.texts(at))]
+        if owners and not self._having("seller"):
+            self._assign("party", max(owners, key=lambda at: len(self.sample.values(at))))
+
+    def _propose_quantity_and_price(self) -> tuple[int | None, int | None]:
+        numbers = self._free(Kind.NUMBER)
+        prices = [at for at in self._hinted(hints.PRICE, numbers) if not hints.RATE.search(self._words[at])]
+        counts = [at for at in self._hinted(hints.QUANTITY, numbers) if at not in prices]
+        counts = [at for at in counts if not hints.PART_OF_QUANTITY.search(self._words[at])]
+        if self.table == "holdings":
+            prices = [at for at in prices if not hints.COST.search(self._words[at])]
+        counts, prices = self._having("quantity") or counts, self._having("price") or prices
+        products = [*filter(self._may_be_payment, numbers), *self._having("amount", "gross_amount", "market_value")]
+        pairs = [
+            (count, price)
+            for count in counts or numbers * bool(prices)
+            for price in prices or numbers * bool(counts)
+            if count != price and any(self._fits(count, price, at) for at in products if at not in (count, price))
+        ]
+        quantity = self._single([count for count, _ in pairs] or counts)
+        fitting = [price for count, price in pairs if count == quantity]
+        price = fitting[0] if fitting and prices else self._single(fitting or prices)
+        self._assign("quantity", quantity)
+        self._assign("price", price)
+        return quantity, price
+
+    @exactly
+    def _propose_amount(self, quantity: int | None, price: int | None) -> int | None:
+        """Propose the payment. Its distance from quantity times price shows whether it includes the charges."""
+        known = self._having("amount")
+        stated = [
+            at for at in known if self._layout.headings[at].notation == NET or self._layout.headings[at].is_mapped
+        ]
+        if stated:
+            self._assign("amount", self._single(stated))
+            return stated[0]
+        free = [at for at in self._hinted(hints.AMOUNT, self._free(Kind.NUMBER)) if self._may_be_payment(at)]
+        if quantity is None or price is None:
+            if not known and (sole := self._single(free)) is not None:
+                self._assign("amount", sole)
+            return next(iter(self._having("amount")), None)
+        fitting = [at for at in (*known, *free) if self._fits(quantity, price, at)]
+        unhinted = filter(self._may_be_payment, self._free(Kind.NUMBER))
+        fitting = fitting or [at for at in unhinted if self._fits(quantity, price, at)]
+        nets = [at for at in fitting if self._includes_charges(quantity, price, at)]
+        choices = nets or fitting
+        signed = [at for at in choices if any(each < 0 for each in self.sample.numbers(at) or ())]
+        amount = self._single(self._hinted(hints.NET_AMOUNT, choices) or choices)
+        amount = self._single(signed) if amount is None else amount  # Only the movement of cash has a sign.
+        if amount is None:
+            return next(iter(known), None)
+        if nets:
+            self._assign("amount", amount)
+            self.proposed[amount] = NET_AMOUNT
+        elif amount not in known:
+            self._assign("amount", amount)
+            self.proposed[amount] = "gross_amount" if any(self._charges()) else "amount"
+        return amount
+
+    def _may_be_payment(self, at: int) -> bool:
+        others = hints.RESULT, hints.CHARGE, hints.RATE, hints.QUANTITY
+        return not any(each.search(self._words[at]) for each in others)
+
+    def _propose_currencies(self, amount: int | None, price: int | None) -> None:
+        """Give the amount, the price and the charges the currency columns that name them or stand beside them."""
+        columns = [*self._having("currency"), *self._free(Kind.CURRENCY)]
+        columns = [at for at in columns if not hints.SECURITY_CODE.search(self._words[at])]
+        general = [at for at in columns if self._words[at] and not hints.OTHER_CURRENCY.search(self._words[at])]
+        has_unit = amount is not None and any(self._layout.headings[amount].unit.currencies[:1])
+        currency = self._currency_of(amount, columns)
+        if currency is None and not has_unit:
+            currency = self._single(self._having("currency") or general)
+        self._assign("currency", currency)
+        others = [at for at in columns if at != currency and at not in self._having("currency")]
+        if not self._having("price_currency") and price is not None:
+            quoted = self._currency_of(price, others)
+            quoted = self._single(self._hinted(hints.QUOTE_CURRENCY, others)) if quoted is None else quoted
+            self._assign("price_currency", quoted)
+        if not self._having("charge_currency"):
+            self._assign("charge_currency", self._single(self._hinted(hints.FEE, self._free(Kind.CURRENCY))))
+        if not self._having("exchange_rate") and (self._having("price_currency") or has_unit):
+            self._assign("exchange_rate", self._single(self._rates()))
+
+    def _currency_of(self, number: int | None, columns: Sequence[int]) -> int | None:
+        if number is None:
+            return None
+        named = [at for at in columns if self._words[number] and self._words[number] in self._words[at]]
+        return self._single(named or [at for at in columns if at == number + 1 and not self._words[at]])
+
+    def _rates(self) -> list[int]:
+        return self._having("exchange_rate") or self._hinted(hints.RATE, self._free(Kind.NUMBER))
+
+    @exactly
+    def _charges(self) -> list[Decimal]:
+        """Return the sum of all that may be charges or interest, for each row."""
+        columns = [*self._having(CHARGE, "accrued_interest"), *self._hinted(hints.CHARGE, self._free(Kind.NUMBER))]
+        numbers = [[Decimal(0)] * len(self.sample.rows), *filter(None, map(self.sample.numbers, columns))]
+        return [sum(map(abs, row), Decimal(0)) for row in zip(*numbers, strict=True)]
+
+    @exactly
+    def _differences(self, quantity: int, price: int, amount: int) -> list[tuple[Decimal, Decimal, Decimal]]:
+        """Return each priced row's amount, its distance from the nearest product, and its charges."""
+        counts, prices, amounts = map(self.sample.numbers, (quantity, price, amount))
+        if not (counts and prices and amounts):
+            return []
+        rates, found = [each for at in self._rates() if (each := self.sample.numbers(at))], []
+        for row, charges in enumerate(self._charges()):
+            if gross := abs(counts[row] * prices[row]):
+                stated = [each[row] for each in rates if each[row]]
+                factors = [Decimal(1), *stated, *(QUOTIENT.divide(1, rate) for rate in stated)]
+                products = [gross * factor * scale for factor in factors for scale in (1, _HUNDREDTH)]
+                paid = abs(amounts[row])
+                found.append((paid, min(abs(paid - product) for product in products), charges))
+        return found
+
+    @exactly
+    def _fits(self, quantity: int, price: int, amount: int) -> bool:
+        rows = self._differences(quantity, price, amount)
+        fitting = sum(
+            bool(paid) and distance <= paid * _SLACK + min(charges, paid * _HALF) for paid, distance, charges in rows
+        )
+        return bool(rows) and fitting >= _MIN_FITTING_SHARE * len(rows)
+
+    @exactly
+    def _includes_charges(self, quantity: int, price: int, amount: int) -> bool:
+        """Return whether the charges explain an amount better than their absence. A total may count them twice."""
+        rows = self._differences(quantity, price, amount)
+        as_gross = sum(distance for _, distance, _ in rows)
+        as_net = min(sum(abs(distance * times - charges) for _, distance, charges in rows) for times in (1, 2))
+        return 2 * as_net < as_gross
+
+    def _having(self, *meanings: str) -> list[int]:
+        return [at for at, meaning in enumerate(self._meanings) if meaning in meanings]
+
+    def _free(self, *kinds: Kind) -> list[int]:
+        """Return the columns of these kinds that have no meaning yet."""
+        unused = (at for at in self._having(UNDECIDED, DESCRIBES) if not self._layout.headings[at].is_mapped)
+        return [at for at in unused if self.sample.kind(at) in kinds]
+
+    def _hinted(self, pattern: re.Pattern[str], columns: Iterable[int]) -> list[int]:
+        return [at for at in columns if pattern.search(self._words[at])]
+
+    def _is_number(self, at: int) -> bool:
+        return self.sample.kind(at) is Kind.NUMBER
+
+    def _has_words(self, at: int, name: str) -> bool:
+        return any(key_of(text) in WORDS[name] for text in self.sample.values(at))
+
+    def _single(self, columns: Sequence[int]) -> int | None:
+        """Return the first of several columns that have the same values; None if they differ."""
+        values = [self.sample.numbers(at) or self.sample.texts(at) for at in columns]
+        return columns[0] if values and all(each == values[0] for each in values) else None
+
+    def _release(self, columns: Iterable[int]) -> None:
+        for at in list(columns):
+            if not self._layout.headings[at].is_mapped:
+                self._meanings[at] = UNDECIDED
+                self.released.add(at)
+
+    def _assign(self, meaning: str, at: int | None) -> None:
+        """Give a meaning to one column, and take it from the others. The mapping's own choice stands."""
+        rivals = [each for each in self._having(meaning) if each != at]
+        if at is None or any(self._layout.headings[each].is_mapped for each in rivals):
+            return
+        self._release(rivals)
+        if self._meanings[at] != meaning:
+            self._meanings[at] = self.proposed[at] = meaning
+            self.released.discard(at)

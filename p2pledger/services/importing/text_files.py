@@ -1,0 +1,82 @@
+"""Decodes the lines of a CSV file, and notices when its encoding is not the one that was named."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
+from p2pledger.primitives.text.saved_text import normalise_spaces
+from p2pledger.services.importing.saved_tables import BadRow
+
+_CHUNK: Final = 65_536
+_UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
+_CUT_CHARACTER: Final = re.compile('[\udc80-\udcff](?= *(?:[",;\t]|$))')
+"""Matches the first half of a character at the end of a cell. Some programs cut names to a number of bytes."""
+_GARBLED: Final = re.compile("[A-Za-z][\u3400-\u9fff][a-z]|[\xa1-\xff]{4}")
+"""Matches Western text that was decoded as Chinese, and the reverse."""
+_CHINESE_HEADER: Final = re.compile("证券|成交|日期|数量|名称|代码|金额")
+
+
+def is_unicode(encoding: str) -> bool:
+    return codecs.lookup(encoding).name.startswith("utf")
+
+
+def check_shared_encoding(path: Path, encoding: str) -> None:
+    """Raise ValueError if an encoding for all files may not be meant for this one. It would change names unnoticed."""
+    if _has_utf8_letters(path):
+        options = f"--encoding {path.name}=utf-8 or {path.name}={encoding}"
+        raise ValueError(f"it could be {encoding} or UTF-8. Name its own encoding: {options}")
+    if not codecs.lookup(encoding).name.startswith(("gb", "cp1252", "iso8859-1")):
+        return
+    with path.open(encoding=encoding, errors="replace") as text:
+        for part in iter(lambda: text.read(_CHUNK), ""):
+            if not part.isascii() and (found := _GARBLED.search(part)):
+                how = f"Name its own encoding, such as --encoding {path.name}=cp1252 or {path.name}=gb18030"
+                raise ValueError(f"in {encoding} it has {found[0]!r}, so it seems to have another encoding. {how}")
+
+
+def guess_encoding(path: Path) -> str:
+    """Return the encoding to propose for a file that is not Unicode: Chinese or Western; "" if neither is evident."""
+    with path.open("rb") as file:
+        data = file.read(_CHUNK)
+    with suppress(UnicodeDecodeError):
+        codecs.getincrementaldecoder("utf-8")().decode(data)
+        return ""
+    if _CHINESE_HEADER.search(data.decode("gb18030", "replace")):
+        return "gb18030"
+    return "" if re.search(b"[\x80-\xff]{3}|[\0\x81\x8d\x8f\x90\x9d]", data) else "cp1252"
+
+
+def _has_utf8_letters(path: Path) -> bool:
+    """Return whether a file is valid UTF-8 and not plain ASCII."""
+    with path.open(encoding="utf-8") as text:
+        try:
+            return sum(not part.isascii() for part in iter(lambda: text.read(_CHUNK), "")) > 0
+        except UnicodeDecodeError:
+            return False
+
+
+def read_lines(path: Path, encoding: str) -> Iterator[str]:
+    """Yield a file's lines, decoded and with normalised spaces.
+
+    Raises ``BadRow`` at the first line that is too long or cannot be decoded. Half a character becomes U+FFFD, which
+    refuses its row only if the cell is read.
+    """
+    shown, may_be_cut = encoding.upper().removesuffix("-SIG"), not is_unicode(encoding)
+    hint = f"Name its encoding, such as --encoding {path.name}=gb18030 or cp1252, or save it as 'CSV UTF-8'"
+    with path.open(encoding=encoding, errors="surrogateescape") as text:
+        try:
+            for number, line in enumerate(iter(lambda: text.readline(MAX_ROW_LENGTH + 1), ""), start=1):
+                if len(line) > MAX_ROW_LENGTH:
+                    raise BadRow(number, f"a row has more than {MAX_ROW_LENGTH:,} characters")
+                decoded = _CUT_CHARACTER.sub("\ufffd", line) if may_be_cut else line
+                if found := _UNDECODED.search(decoded):
+                    raise BadRow(number, f"byte {ord(found[0]) & 255:02X} is not valid {shown} text. {hint}")
+                yield normalise_spaces(decoded.lstrip("\ufeff"))
+        except UnicodeError:  # Bytes below 128 cannot be escaped.
+            raise BadRow(0, f"it is not valid {shown} text, or is cut off. {hint}") from None

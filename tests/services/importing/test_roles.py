@@ -1,0 +1,141 @@
+"""A draft finds the table and its columns from their values, and asks where two readings fit."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from p2pledger.services.importing import Format, Problem, read_rows
+from p2pledger.services.importing.drafting import try_draft
+from p2pledger.services.importing.reading import stage
+from p2pledger.services.importing.report import group_problems
+from p2pledger.services.importing.staging import Staging
+from tests.services.importing.files import questions
+from tests.services.importing.imports import BOND
+
+NOTE = "XS9900000027"
+GIVEN = {"party": "Ann", "counterparty": "Bo", "settlement_date": "T+2"}
+
+
+def draft(folder, text, encoding="utf-8", defaults=GIVEN):
+    """Return the draft for a file, and the rows that it reads."""
+    (path := folder / "t.csv").write_text(text, encoding)
+
+    def run(format):
+        with Staging() as staging:
+            stage(staging, path, format, lambda *_: None)
+            groups = group_problems(each for each in read_rows(path, format) if isinstance(each, Problem))
+            return SimpleNamespace(sheets=staging.sheets, unknown=staging.unknown, problem_groups=groups)
+
+    drafted, _ = try_draft(run, Format(defaults=defaults))
+    (mapping := folder / "t.toml").write_text(drafted, "utf-8")
+    return drafted, list(read_rows(path, Format.load(mapping)))
+
+
+def terms(rows):
+    names = ("trade_date", "buyer", "instrument", "quantity", "amount", "currency")
+    return [row if isinstance(row, Problem) else " ".join(row[1][name] for name in names) for row in rows]
+
+
+STATEMENTS = {
+    "Valuta is the currency": f"""Affärsdag;Likviddag;Typ;ISIN;Antal;Kurs;Courtage;Belopp;Valuta;Saldo
+2026-03-16;2026-03-18;KÖPT;{BOND};10;50,25;1,50;-504,00;EUR;96,00
+2026-03-17;2026-03-19;SÅLT;{NOTE};4;20,00;1,00;79,00;USD;175,00
+2026-03-17;2026-03-17;INSÄTTNING;;;;;500,00;EUR;675,00""",
+    "no known header": f"""Relevé du compte
+Date d'opération;Sens;Libellé;Code valeur;Quantité;Cours;Frais;Montant brut;Montant;Devise
+16/03/2026;Achat comptant;Osier;{BOND};10;50,25;1,50;502,50;504,00;EUR
+17/03/2026;Vente comptant;Sallow;{NOTE};4;20,00;1,00;80,00;79,00;USD""",
+    "sentences under Action": f"""Run Date,Action,Symbol,Type,Quantity,Price,Commission,Amount,Currency,Cash Balance
+03/16/2026,YOU BOUGHT OSIER 2031 (Cash),{BOND},Cash,10,50.25,1.50,-504.00,EUR,96.00
+03/17/2026,YOU SOLD SALLOW 2029 (Cash),{NOTE},Cash,-4,20.00,1.00,79.00,USD,175.00
+03/17/2026,INTEREST EARNED ON CASH,,Cash,0,,,0.10,USD,175.10""",
+    "signs and unnamed currencies": f"""Datum,Tijd,Product,ISIN,Aantal,Koers,,Waarde,,Transactiekosten,,Totaal,
+16-03-2026,09:05,Osier,{BOND},10,50.25,EUR,-502.50,EUR,-1.50,EUR,-504.00,EUR
+17-03-2026,10:40,Sallow,{NOTE},-4,20.00,USD,80.00,USD,-1.00,USD,79.00,USD""",
+    "a foreign price": f"""Action,Time,ISIN,No. of shares,Price / share,Currency (Price / share),Exchange rate,Total,\
+Currency (Total),Conversion fee,Notes
+Market buy,2026-03-16 09:05:00,{BOND},10,100.50,CHF,2.00,504.00,EUR,1.50,
+Limit sell,2026-03-17 10:40:00,{NOTE},4,20.00,USD,1.00,79.00,USD,1.00,
+Deposit,2026-03-17 11:00:00,,,,,,500.00,EUR,,By card""",
+    "a running quantity": f"""Affärsdag;Typ;ISIN;Antal;Kurs;Total Avgift;Belopp;Valuta;Totalt antal;Courtage
+2026-03-16;Köp;{BOND};10;48,50;19;-504;EUR;10;19
+2026-03-17;Sälj;{NOTE};4;22,00;9;79;USD;30;9""",
+    "names with ISINs": f"""Date,Description,Security,Quantity,Price,Value,Cash Flow,Currency,Agent
+2026-03-16,Bought 10 at 50.40,Osier ({BOND}),10,50.40,504.00,-504.00,EUR,None
+2026-03-17,Sold 4 at 19.75,Sallow ({NOTE}),4,19.75,79.00,79.00,USD,None
+2026-03-17,Wire received,,,,,500.00,USD,None
+2026-03-17,Ordinary dividend,Sallow ({NOTE}),96,0.10,9.60,9.60,USD,None""",
+    "fills of one order": f"""Trade Date,Order No,Side,ISIN,Filled Qty,Avg Px,Venue Fee,Net Cash,Ccy,Algo
+2026-03-16,71,B,{BOND},10,50.25,1.50,504.00,EUR,VWAP
+2026-03-17,71,S,{NOTE},4,20.00,1.00,79.00,USD,VWAP""",
+}
+
+
+@pytest.mark.parametrize("name", STATEMENTS)
+def test_a_statement_is_read_from_its_draft(tmp_path, name):
+    text, rows = draft(tmp_path, STATEMENTS[name], "cp1252")
+    assert questions(text) == [], text
+    assert terms(rows) == [f"2026-03-16 Ann {BOND} 10 504 EUR", f"2026-03-17 Bo {NOTE} 4 79 USD"], text
+    assert f"Bo sells 10 {BOND} to Ann for 504 EUR, traded 2026-03-16" in text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"Security Name,ISIN,Units Held,Pledged Units,Book Cost\nOsier,{BOND},300,100,2950.00",
+        f"证券代码,证券名称,股份余额,可用股份,成本价,当前价,参考市值,浮动盈亏\n{BOND},青桐,300,200,9.5,10.00,3000.00,150",
+        f"Symbol,Shares Held,Last Price,Current Value,Rating\n{BOND},300,$10.00,$3000.00,B\nCash,--,--,$12.00,--",
+        f"Libellé;Code;Quantité;Prix de revient;Cours;Valorisation\nOsier;{BOND};300;9,50;10,00;3000,00",
+    ],
+)
+def test_a_list_of_positions_is_drafted_as_holdings(tmp_path, text):
+    drafted, rows = draft(tmp_path, text, "utf-8" if "é" in text else "gb18030", {"party": "Ann"})
+    assert questions(drafted) == [], drafted
+    assert rows == [("holdings", {"party": "Ann", "instrument": BOND, "quantity": "300"})]
+
+
+def test_two_quantities_that_differ_are_a_question(tmp_path):
+    text, _ = draft(tmp_path, f"Name,ISIN,Settled Units,Traded Units\nOsier,{BOND},300,340", defaults={"party": "Ann"})
+    assert 'table = "holdings"' in text
+    assert {'"Settled Units" = "?"', '"Traded Units" = "?"'} <= set(questions(text))
+
+
+def test_a_security_is_not_left_out_for_want_of_a_header(tmp_path):
+    text, _ = draft(tmp_path, "Paper,Units Held,Price\nOS31,300,9.50", defaults={"party": "Ann"})
+    assert '"Paper" = "?"' in text
+
+
+def test_trades_under_the_headers_of_holdings_are_not_drafted_as_holdings(tmp_path):
+    text, rows = draft(tmp_path, f"Account,ISIN,Quantity,Sens,Jour\nAnn,{BOND},300,Vente,2026-03-16")
+    assert 'table = "trades"' in text
+    assert all(isinstance(row, Problem) for row in rows)
+
+
+@pytest.mark.parametrize(
+    ("header", "meaning"),
+    [("Trade Reference Number", "reference"), ("Exec ID", "reference"), ("Order #", "ignore"), ("Order ID", "?")],
+)
+def test_only_the_number_of_a_trade_is_proposed_as_its_reference(tmp_path, header, meaning):
+    text, _ = draft(tmp_path, f"{header},Date,B/S,ISIN,Qty,Net Amount,Ccy\n8801,2026-03-16,B,{BOND},10,504.00,EUR")
+    assert f'"{header}" = "{meaning}"' in text
+    assert ('references = "content"' in text) == (meaning == "ignore")
+
+
+@pytest.mark.parametrize("entry", ["Sell short", "Buy to Open", "Buy cancelled", "Dividend reinvested", "融券回购"])
+def test_an_entry_that_moves_securities_in_another_way_is_a_question(tmp_path, entry):
+    rows = (f"2026-03-16,{each},{BOND},10,504.00,EUR" for each in ("Buy", entry))
+    text, _ = draft(tmp_path, "\n".join(["Date,Action,ISIN,Qty,Net Amount,Ccy", *rows]))
+    assert questions(text) == [f'"{entry}" = "?"']
+
+
+def test_a_fee_beside_a_gross_amount_leaves_the_payment_open(tmp_path):
+    text, rows = draft(tmp_path, f"Date,B/S,ISIN,Qty,Price,Broker Fee,Total,Ccy\n2026-03-16,B,{BOND},10,50,2,500,EUR")
+    assert [line.partition(" = ")[0] for line in questions(text)] == ["# charges"]
+    assert all(isinstance(row, Problem) for row in rows)
+
+
+def test_rows_are_shown_although_defaults_are_missing(tmp_path):
+    text, _ = draft(tmp_path, f"Date,Action,ISIN,Qty,Amount\n2026-03-16,Buy,{BOND},10,$504.00", defaults={"party": "A"})
+    assert "assuming settlement_date T+2 and currency USD" in text
+    assert f"(COUNTERPARTY) sells 10 {BOND} to A for 504 USD" in text
+    assert len(questions(text)) == 3
