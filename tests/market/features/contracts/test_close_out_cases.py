@@ -128,6 +128,19 @@ def test_a_loan_whose_price_is_not_paid_leaves_no_debt(first, start, cash, expec
     assert finish(world, identifier) == expected
 
 
+@pytest.mark.parametrize(("effect", "debt"), [("IOO", 4_000 + 6_000 + 200), ("ONO", 8_000 + 12_000 + 100)])
+def test_a_default_counts_the_principal_or_the_interest_at_its_index(effect, debt):
+    """The index has doubled when Bob misses an instalment of 40.00. A day's interest has accrued."""
+    world = market()
+    instalment = {"cycleAnchorDateOfPrincipalRedemption": on(2), "cycleOfPrincipalRedemption": "P4DL1"}
+    scaling = {"scalingEffect": effect, "cycleAnchorDateOfScalingIndex": on(1, "12:00")}
+    index = {"marketObjectCodeOfScalingIndex": "CPI", "scalingIndexAtContractDealDate": "100"}
+    terms = bullet(contractType="LAM", maturityDate=on(9), nextPrincipalRedemptionPayment="40", **ONE_PERCENT_A_DAY)
+    identifier = lent(world, terms | instalment | scaling | index)
+    quote(world, {"CPI": "200"}, 1)
+    assert finish(world, identifier) == ("defaulted", {}, {("bob", CASH): debt})
+
+
 def with_tranche(amount, **terms):
     tranche = {
         "arrayCycleAnchorDateOfPrincipalRedemption": [on(2, "23:00")],
@@ -330,6 +343,20 @@ def test_a_writer_that_misses_the_payoff_owes_it_once(first, kind, price):
     assert finish(world, identifier) == ("defaulted", {}, {("bob", CASH): 300})
 
 
+@either_side_first
+@pytest.mark.parametrize(("rate", "debt"), [("0", 300), ("1.825", 200), ("3.65", 100), ("7.3", 100)])
+def test_the_defaulter_of_a_swap_owes_the_remaining_payments_only_if_their_sum_is_against_it(first, rate, debt):
+    """Bob pays a fixed 1.00 a day for three days. Alice pays nothing for the first, and then the published rate."""
+    world = market()
+    daily = {"cycleAnchorDateOfInterestPayment": on(2), "cycleOfInterestPayment": "P1D", "maturityDate": on(4)}
+    resets = {"cycleAnchorDateOfRateReset": on(2), "marketObjectCodeOfRateReset": "RATE", "nominalInterestRate2": "0"}
+    swap = bullet(contractType="SWPPV", contractRole="RFL", deliverySettlement="S", **ONE_PERCENT_A_DAY)
+    identifier = lent(world, swap | daily | resets, first)
+    world.wait_until(at(TODAY + 2) - 5_000)
+    quote(world, {"RATE": rate}, 2)
+    assert finish(world, identifier) == ("defaulted", {}, {("bob", CASH): debt})
+
+
 def currency_swap(start):
     """Alice lends 100.00 at ICBC and borrows 40.00 at CMBC, until day 3."""
     leg = {name: value for name, value in bullet(maturityDate=on(3), gracePeriod=None).items() if value is not None}
@@ -393,6 +420,18 @@ def test_under_margin_a_missed_premium_is_closed_out_at_the_mark_even_for_the_de
     world.do(AgreeMargin(identifier, CASH, 1_000, mark="MARK"), "alice", "bob")
     leave(world, "alice")
     assert finish(world, identifier) == ("defaulted", gains, debts)
+
+
+@either_side_first
+def test_under_margin_a_missed_last_payment_is_closed_out_at_its_amount_and_not_at_the_mark(first):
+    world = market()
+    identifier = sign(world, option(maturityDate=on(1), **NO_PREMIUM), first)
+    quote(world, {"MARK": "0"})
+    world.do(AgreeMargin(identifier, CASH, mark="MARK"), "alice", "bob")
+    leave(world, "bob")
+    world.wait_until(at(TODAY + 1) - 5_000)
+    quote(world, {"ACME": "56"}, 1)
+    assert finish(world, identifier) == ("defaulted", {}, {("bob", CASH): 600})
 
 
 def test_an_unmet_call_is_closed_out_with_the_penalty_on_a_late_coupon():

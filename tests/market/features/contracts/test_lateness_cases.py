@@ -6,7 +6,9 @@ Bob must repay 100.00 at 22:00 tomorrow, and the ledger retries hourly.
 import pytest
 
 from p2pledger.market.features.contracts.rows import ContractStatus, LateReceipt
-from p2pledger.primitives.market.contracts import ExerciseContract
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.contracts import EndContract, ExerciseContract
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.values import PublishedValues
 from tests.market.features.contracts.contracts import MONEY, agreed, forward, option, row_of
@@ -24,11 +26,11 @@ from tests.market.features.contracts.endings import (
     secure,
     sign,
 )
-from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.corporate_actions.servicing import announced, told
 from tests.market.features.instruments.suspensions import suspend
 from tests.market.features.orders.stops import stopped
 from tests.market.features.settlement.fails import run
-from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE
+from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account
 from tests.market.trading import HOUR_MS, TODAY, at
 
 DUE_MS, MIDNIGHT_MS = at(TODAY + 1, 22), at(TODAY + 2)
@@ -182,6 +184,19 @@ def test_a_retry_does_not_collect_a_payment_that_is_late_by_nobodys_fault():
     assert (statuses, world.free("carol", CASH)) == ([ContractStatus.DEFAULTED, ContractStatus.LATE], 10_000)
 
 
+def test_a_joint_payment_includes_the_penalty():
+    """Bob's late repayment and Alice's late payout of 80.00 are set off. Each is a day late."""
+    world = market()
+    old = late_loan(world, **COSTLY)
+    new = sign(world, bullet(initialExchangeDate=on(1, "22:30"), maturityDate=on(9), notionalPrincipal="80", **COSTLY))
+    leave(world, "alice")
+    run(world, at(TODAY + 2, 0, 45))
+    leave(world, "bob", 2_020)
+    run(world, at(TODAY + 2, 1, 1))
+    assert [row_of(world, each).status for each in (old, new)] == [ContractStatus.ENDED, ContractStatus.RUNNING]
+    assert (world.free("alice", CASH), world.free("bob", CASH)) == (2_020, 0)
+
+
 # Signing, exercising and publishing
 
 
@@ -210,6 +225,29 @@ def test_a_contract_has_at_most_1000_events(days, rule):
     """A daily coupon, the payout and the repayment. The longest loan is refused by its cycle alone."""
     daily = {"cycleAnchorDateOfInterestPayment": on(1), "cycleOfInterestPayment": "P1D", "maturityDate": on(days)}
     market().refuse("bad_contract", agreed(**bullet(**daily)), "alice", "bob", rule=rule)
+
+
+@pytest.mark.parametrize("end", ["by agreement", "by delivery"])
+def test_a_forward_uses_its_sellers_credit_line_until_it_ends(end):
+    world = market()
+    world.do(SetLimit(account("broker"), account("bob"), LimitKind.CREDIT, BOND, 20), "broker", "bob")
+    identifier = sign(world, forward(maturityDate=on(1)))
+    world.refuse("over_limit", agreed(**forward(notionalPrincipal="1")), "alice", "bob")
+    if end == "by agreement":
+        world.do(EndContract(identifier), "alice", "bob")
+    finish(world, identifier)
+    sign(world, forward(statusDate=on(1)))
+
+
+@pytest.mark.parametrize(("due", "rule"), [(2, "ex-dividend, but due by the record date: use an instruction"), (3, "")])
+def test_a_forward_that_is_agreed_ex_dividend_is_due_after_the_record_date(due, rule):
+    world = market()
+    announced(
+        world, kind=ActionKind.DIVIDEND, asset=SHARE, ex_day=TODAY + 1, record_day=TODAY + 2, payment_day=TODAY + 3
+    )
+    run(world, at(TODAY + 1, 9))
+    terms = forward(currency=asset_text(SHARE), maturityDate=on(due))
+    assert world.judged(agreed(**terms), "alice", "bob")[2] == rule
 
 
 @pytest.mark.parametrize(

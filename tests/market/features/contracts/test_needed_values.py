@@ -3,16 +3,32 @@
 Holidays can move a fixing to an earlier date, so 31 days before the first pending one are kept too.
 """
 
+from itertools import islice, product
+
 import pytest
 
 from p2pledger.market.conditions.needed import Need
 from p2pledger.market.features.contracts.retention import needs_of_contract
 from p2pledger.market.features.contracts.rows import ContractRow
-from p2pledger.primitives.market.contracts import EndContract
+from p2pledger.primitives.chain.transactions import Define
+from p2pledger.primitives.market.contracts import CorrectValue, EndContract
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from tests.market.features.contracts.contracts import agreed, begun, forward, row_of
-from tests.market.features.contracts.endings import AUDITOR, CONVERTED, bullet, leave, market, on, sign
+from tests.market.features.contracts.endings import (
+    AUDITOR,
+    BOB,
+    CONVERTED,
+    DAVE,
+    bullet,
+    leave,
+    market,
+    on,
+    quote,
+    sign,
+)
+from tests.market.features.obligations.obligations import owed
 from tests.market.features.settlement.fails import run
-from tests.market.market_world import BOND, CASH
+from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY, at
 
 RESET = {"initialExchangeDate": on(-9), "maturityDate": on(30), "marketObjectCodeOfRateReset": "RATE"}
@@ -53,3 +69,37 @@ def test_only_a_late_delivery_needs_the_corporate_actions_since_the_day_before(t
     assert needs(world, identifier) == set()
     run(world, at(TODAY + 1, 0, 1))
     assert needs(world, identifier) == {Need(asset, TODAY) for asset in assets}
+
+
+def pause(world, *periods):
+    """Let each of these numbers of days pass without blocks, and then catch up."""
+    for days in periods:
+        world.wait_until(world.now_ms + at(days))
+        world.pass_days(0)
+
+
+@pytest.mark.parametrize(("assets", "stays"), [(64, False), (65, True)])
+def test_a_contract_does_not_retire_while_a_side_has_debts_in_over_64_assets(assets, stays):
+    world = market(retention_days=2)
+    monies = [asset_id(f"A{first}{second}@ICBC") for first, second in islice(product("ABCDEFGHI", repeat=2), assets)]
+    world.do([Define(money, AssetKind.MONEY, 2, account("icbc"), asset_text(money)) for money in monies], "icbc")
+    for money in monies:
+        owed(world, (BOB, DAVE, 1), asset=money)
+    world.do(EndContract(identifier := sign(world, bullet())), "alice", "bob")
+    pause(world, 4)
+    assert (world.row(ContractRow, ContractRow.key(identifier)) is not None) == stays
+
+
+@pytest.fixture
+def surveyed():
+    """It is day 101. The value of day 0 has retired, and that of day 2 has replaced it."""
+    world = market(retention_days=2)
+    for day in (0, 2):
+        quote(world, {"RATE": "0.01"}, day)
+    pause(world, 100, 1)
+    return world
+
+
+@pytest.mark.parametrize(("day", "expected"), [(1, "retired"), (2, "ok")])
+def test_the_oldest_value_that_is_kept_can_be_corrected(surveyed, day, expected):
+    assert surveyed.judged(CorrectValue(AUDITOR, "RATE", TODAY + day, "0.02", "typo"), "auditor")[0] == expected

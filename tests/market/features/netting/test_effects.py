@@ -3,21 +3,28 @@
 The market's cycles close at 10:00 and 14:00, and it cuts off at 16:00. It is 9:00 on a Monday.
 """
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.market.conditions.needed import EVERY_SUBJECT, Need
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
 from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.netting.retention import needs_of_default
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import Processing
+from p2pledger.market.holdings.due import Due, DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.matching import NOVATED
+from p2pledger.primitives.responses.netting import NettingMarket
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, carry_out, with_outturns
 from tests.market.features.instruments.suspensions import suspend
@@ -31,6 +38,7 @@ from tests.market.features.netting.house import (
     join,
     losses,
     publish,
+    read,
     run,
     run_until,
     trade,
@@ -39,6 +47,7 @@ from tests.market.features.netting.house import (
 from tests.market.features.obligations.obligations import debts
 from tests.market.features.orders.stops import REGULATORS, stopped
 from tests.market.features.settlement import fails
+from tests.market.interplay.delays import Faults
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, lock, state
 
@@ -278,3 +287,68 @@ def test_a_payee_in_default_gives_no_credit():
     world.do([made, DeclareDefault(ALICE, NET)], "sse")
     run(world, 0)
     assert (is_settled(world, made.id), first_cycle(world).entered) == (False, 0)
+
+
+@pytest.mark.parametrize(
+    ("mandate", "cover", "exposure", "recovered", "returned"),
+    [(0, 90, 50, 50, 40), (20, 90, 30, 30, 60), (20, 30, 30, 30, 0), (20, 29, 30, 29, 0)],
+)
+def test_cover_pays_the_part_of_a_penalty_that_the_mandate_has_not(mandate, cover, exposure, recovered, returned):
+    """Alice fails to deliver on Monday, which costs her 0.50."""
+    world = house(central="dealer", alice={CASH: cover + mandate}, dealer={CASH: 10**6})
+    publish(world, BOND, "1")
+    rules = replace(fails.RULES, by=SSE, calendar=NET, publishers=(account("auditor"),))
+    world.do([rules, *[AuthorisePenalties(ALICE, NET, CASH, mandate)] * bool(mandate)], "sse", "alice")
+    join(world, "alice", cover={CASH: cover})
+    entered = instruct("dealer", dvp("alice", "dealer", 10_000, 10**6), "alice", calendar=NET)
+    world.do([entered, affirm(entered, "alice")], "dealer", "alice")
+    fails.run(world, at(TODAY, 17))
+    [member] = read(world, NettingMarket, "netting", NET).members
+    assert (member.owes, world.free("dealer", CASH)) == (exposure, 10**6 + mandate)
+    declare_default(world, ALICE)
+    assert (world.free("dealer", CASH), world.free("alice", CASH)) == (10**6 + mandate + recovered, returned)
+    assert ([each.paid for _, each in world.books.rows(Penalty)], debts(world)) == ([mandate + recovered], [])
+
+
+def test_a_default_waits_by_the_minute_for_a_trade_whose_register_is_closed(monkeypatch):
+    world = with_outturns(members())
+    faults = Faults(monkeypatch, world)
+    publish(world, SHARE, "1")
+    world.do(made := traded(shares(10, 1_200), settle_day=TODAY + 1), "sse")
+    faults.park(announce(world, MANDATORY["split"]), Step.CONVERT_POSITIONS)
+    fails.run(world, at(TODAY + 1, 11))
+    declare_default(world)
+    tasks = [DueItem.of(key) for key, _ in world.books.rows(Due)]
+    [retry_ms] = [each.time_ms for each in tasks if each.kind is DueKind.DEFAULT]
+    assert (retry_ms - world.now_ms, state(world, made.id).is_open, losses(world, "bob")) == (60_000, True, {})
+
+
+@pytest.mark.parametrize(("price", "cost"), [("", 0), ("1", 200)])
+def test_a_review_costs_the_legs_of_its_side_and_runs_just_before_each_cycle(price, cost):
+    world = cleared(price)
+    trade(world, "alice", "bob", 10, 1_200)
+    run(world)
+    assert world.wait_until(at(TODAY, 14) - 2).due.cost == 0
+    assert (world.wait_until(at(TODAY, 14) - 1).due.cost, guarantees(world)) == (2 + 2, {BOB: cost})
+
+
+@pytest.mark.parametrize("due_per_block", [1, 2, 1_024])
+def test_a_default_closes_out_each_trade_once_however_small_the_blocks(due_per_block):
+    world = house(due_per_block=due_per_block, bob={CASH: 500})
+    join(world, "alice")
+    join(world, "bob", cover={CASH: 500})
+    publish(world, BOND, "1")
+    world.do([traded(dvp("alice", "bob", 10, 1_200)) for _ in range(3)], "sse")
+    declare_default(world)
+    [(_, default)] = world.books.rows(DefaultRow)
+    assert (default.closed_out, default.unpriced, default.cursor) == (3, 0, b"")
+    assert (losses(world, "bob"), debts(world)) == ({ALICE: (600, 500, 100)}, [(BOB, ALICE, 100)])
+
+
+@pytest.mark.parametrize("first", [ALICE, BOB], ids=["the gainer first", "the loser first"])
+def test_a_trade_between_two_defaulters_is_claimed_once_from_the_losers_cover(first):
+    world = members()
+    trade(world, "alice", "bob", 10, 1_400)
+    world.do([DeclareDefault(first, NET), DeclareDefault(ALICE if first == BOB else BOB, NET)], "sse")
+    run(world, 0)
+    assert (world.free("alice", CASH), world.holding("bob", CASH).total, debts(world)) == (300, 0, [(BOB, ALICE, 100)])

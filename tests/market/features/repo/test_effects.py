@@ -9,7 +9,7 @@ from functools import cache
 
 import pytest
 
-from p2pledger.market.features.repo.rows import RepoUnder, ShortRepo, require_agreement, require_repo
+from p2pledger.market.features.repo.rows import RepoUnder, ShortRepo, debts_under, require_agreement, require_repo
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -46,7 +46,7 @@ from tests.market.features.repo.repos import (
 )
 from tests.market.features.settlement.fails import run
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.trading import TODAY, at, calendar, salt
+from tests.market.trading import HOUR_MS, TODAY, at, calendar, salt
 
 NO_CALLS = replace(TERMS, threshold=10**9, grace_days=0)
 CSDC = account("csdc")
@@ -385,3 +385,51 @@ def test_an_amendment_keeps_only_the_outturns_that_are_in_use(world, is_in_use, 
     reorganise(world, MANDATORY["spin_off"])
     world.do(NO_CALLS, *BOTH)
     assert [each.asset for each in require_agreement(world.books, TERMS.id).received] == received
+
+
+# The costs of tasks (docs/reference/protocol/scheduled-tasks.md)
+
+
+def costs(world, time_ms):
+    """Return the cost of the block at a time. It includes the valuations that its steps make due."""
+    run(world, time_ms - 1)
+    return world.wait_until(time_ms).due.cost
+
+
+@pytest.mark.parametrize(("repos", "actions", "owed", "cost"), [(1, 0, 0, 5), (3, 0, 0, 7), (1, 1, 0, 6), (1, 1, 1, 7)])
+def test_a_valuation_costs_4_and_1_for_each_repo_action_and_debt(world, repos, actions, owed, cost):
+    for _ in range(repos):
+        started(world)
+    if actions:
+        fund(world, announced(world, record_day=TODAY + 1 - owed, payment_day=TODAY + 2))
+    assert costs(world, at(TODAY + 1, 14)) == cost
+
+
+@pytest.mark.parametrize(("is_closed", "cost"), [(False, 16 + 6), (True, 8 + 8 + 6)])
+def test_a_step_costs_8_for_each_repo(world, is_closed, cost):
+    """The pair starts in one task. On a closed day each has its own."""
+    pair = [repo(start_day=TODAY + 1) for _ in range(2)]
+    world.do(pair, *BOTH)
+    world.do(PairOffRepos(pair[0].id, pair[1].id), *BOTH)
+    if is_closed:
+        world.do(CloseDay(account("operator"), "TARGET", TODAY + 1, "storm"), "operator")
+    assert costs(world, at(TODAY + 1, 14)) == cost
+
+
+def test_a_late_repo_that_would_fund_a_step_adds_8_to_its_cost(world):
+    """The first attempt finds no late repo, and the second finds the first. Each agreement is then valued."""
+    refinancing(world, with_carol(cash=8_999))
+    assert costs(world, at(TODAY + 1, 14)) == 8 + (8 + 8) + 2 * 5
+
+
+@pytest.mark.parametrize(("funding", "expected"), [(40_000, []), (0, [(BOB, 1_500, at(TODAY + 2) + HOUR_MS)])])
+def test_income_is_collected_once_the_issuer_has_paid_and_is_awaited_hourly(world, funding, expected):
+    started(world)
+    leave(world, "issuer")
+    action = announced(world, payment_day=TODAY + 2)
+    if funding:
+        leave(world, "issuer", funding)
+        fund(world, action)
+    run(world, at(TODAY + 2, 0, 2))
+    waiting = [(each.payer, each.total, each.next_ms) for each in debts_under(world.books, TERMS.id)]
+    assert waiting == expected
