@@ -21,13 +21,13 @@ MAX_RECORDS: Final = 1_000
 """A report on this many trades takes about a quarter of a second."""
 
 
-def is_large(past: Past, read: Reading, records: Iterable[object]) -> bool:
+def is_large(past: Past, read: Reading, records: Iterable[object], after: int) -> bool:
     """Return whether there are more than ``MAX_RECORDS`` records.
 
-    They may be other parties' business. So for a reader with limited rights, the ledger's blocks and transactions count
-    instead, whose number is no secret.
+    They may be other parties' business. So for a reader with limited rights, the ledger's blocks and transactions above
+    the height ``after`` count instead, whose number is no secret.
     """
-    counted = records if read.scope.reads_all else transactions(past, 0, read.block.height)
+    counted = records if read.scope.reads_all else transactions(past, after, read.block.height)
     return sum(1 for _ in islice(counted, MAX_RECORDS + 1)) > MAX_RECORDS
 
 

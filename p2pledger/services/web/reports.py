@@ -96,8 +96,8 @@ def _assets(context: ReadContext, text: str) -> bytes:
     return find_assets(context.read.books, text) if text else b""
 
 
-def _require_quick(context: ReadContext, records: Iterable[object], narrower: str) -> None:
-    if workload.is_large(context.past, context.read, records):
+def _require_quick(context: ReadContext, records: Iterable[object], narrower: str, after: int = 0) -> None:
+    if workload.is_large(context.past, context.read, records, after):
         hint = f"Give {narrower}, or omit only_quick"
         raise InvalidInput("the report may take long in a market of this size", hint=hint, code="too_many_rows")
 
@@ -132,7 +132,8 @@ def venues_report(context: ReadContext, first: Word = "", only_quick: bool = Fal
     """The settlement latency of each venue's instructions."""
     before = _before(context, first)
     if only_quick:
-        _require_quick(context, workload.venue_instructions(context.past, context.read, before), "a later first")
+        records = workload.venue_instructions(context.past, context.read, before)
+        _require_quick(context, records, "a later first", before)
     return Venues(venue_times(context.past, context.read, before))
 
 
@@ -142,7 +143,8 @@ def fails_report(
     """Settlement fails by count, value, party, reason and age. With ``first``, also those that have ended since."""
     before = _before(context, first) if first else None
     if only_quick:
-        _require_quick(context, workload.failed_instructions(context.past, context.read, before), "a later first")
+        records = workload.failed_instructions(context.past, context.read, before)
+        _require_quick(context, records, "a later first", before or 0)
     found = fails(context.past, context.read, before)
     return Fails(grouped(found), *page_of(found, after, limit))
 
