@@ -9,10 +9,12 @@ import subprocess
 import sys
 from contextlib import closing
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
-from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.tables import Party, Table
+from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data import cache, selected
 from p2pledger.oversight.data.arrow import values_of
@@ -22,14 +24,23 @@ from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
 from p2pledger.primitives.chain.transactions import Issue, SetPolicy, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, part_id
 from p2pledger.primitives.market.instructions import Affirm, Leg, SetHold
-from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.market.parties import (
+    AccountKind,
+    OpenSubAccount,
+    RegisterAccount,
+    RegisterParty,
+    RoleNumber,
+    Tier,
+)
 from p2pledger.primitives.policies import Policy
+from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp
 from tests.market.walk.stage import opened, opening
 from tests.oversight.data import cached_walks
-from tests.oversight.data.trading_days import ALICE, BOB, DAVE, HELD_DAYS, made, trading_days
+from tests.oversight.data.trading_days import ALICE, BOB, CAROL, DAVE, HELD_DAYS, made, trading_days
 
 TRADES = TABLES["trades"]
 
@@ -234,6 +245,42 @@ def test_an_open_trade_shows_the_owner_that_its_account_gets_later(days):
     days.block(at(TODAY + 1, 3), ([registration], "bob csdc loose-0"))
     days.index()
     assert [row[9] for row in before + scan(days.directory, "trades") if row[8] == later.hex()] == [None, "bob"]
+
+
+@pytest.mark.slow
+def test_open_trades_follow_a_rename_a_customers_trade_and_a_default(tmp_path, monkeypatch):
+    """Neither a rename nor a default names a trade in its transaction."""
+    monkeypatch.setattr(selected, "_COST", 0)
+    broker, csdc = account("broker"), account("csdc")
+
+    def trades_after(*transactions):
+        """Return the seller and the status of each trade that the operator sees."""
+        days.block(days.world.now_ms + 1, *transactions)
+        days.index()
+        with closing(Past.beside(days.directory)) as past:
+            for name, party in product(("", "bob", "carol", "broker"), (b"", BOB, CAROL, broker, account("dealer"))):
+                selection = Selection(0, past.index.height, b"", party, key(name).public_key if name else b"", name)
+                found = cached_walks.rows_from_cache(past, TRADES, selection)
+                assert found == cached_walks.expected_rows(past, TRADES, selection), (name, party)
+        return {row[2]: (row[7], row[-3]) for row in scan(days.directory, "trades")}
+
+    with trading_days(tmp_path / "node") as days:
+        opened_for_carol = OpenSubAccount(broker, bytes(16), CAROL)
+        omnibus = RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS)
+        days.block(at(TODAY, 2), ([omnibus], "broker csdc"), ([opened_for_carol], "broker"))
+        days.close_network()
+        netted = made(0, "NETTED", dvp(), calendar=NET, settle_day=TODAY + 9)
+        legs = [Leg(opened_for_carol.id, BOB, BOND, 1), Leg(BOB, opened_for_carol.id, CASH, 5)]
+        sale = replace(made(0, "CUSTOMER", legs, "broker", "bob", settle_day=TODAY + 9), by=opened_for_carol.id)
+        agreed = [sale, Affirm(sale.id, BOB, sale.digest)]
+        found = trades_after(([netted], "sse"), (agreed, "broker bob"))
+        assert found == {netted.id.hex(): ("alice", "pending"), sale.id.hex(): ("broker", "pending")}
+        entry = days.world.books.row(Party, ALICE)
+        renamed = RegisterParty(csdc, ALICE, "Alice Smith", entry.lei, "CN", (RoleNumber.INVESTOR,))
+        assert trades_after(([renamed], "csdc alice"))[netted.id.hex()] == ("Alice Smith", "pending")
+        trades_after(([DeclareDefault(BOB, NET)], "dealer"))
+        trades_after()
+        assert not require_instruction(days.world.books, netted.id).is_open
 
 
 def test_another_chain_in_the_same_file_is_derived_again(days, tmp_path):
