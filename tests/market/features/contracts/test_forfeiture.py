@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.primitives.market.contracts import AgreeMargin, Eligible
 from p2pledger.primitives.text.rates import read_rate
-from tests.market.features.contracts.contracts import forward, option, run
+from tests.market.features.contracts.contracts import forward, option, row_of, run
 from tests.market.features.contracts.endings import (
     CONVERTED,
     NO_PREMIUM,
@@ -126,3 +126,13 @@ def test_a_missed_last_payment_is_closed_out_at_its_amount_and_not_at_the_mark(w
     secure(world, identifier, "bob", {BOND: 9})
     world.do(AgreeMargin(identifier, CASH, mark="MARK", eligible=(Eligible(BOND, read_rate("0%")),)), "alice", "bob")
     assert finish(world, identifier) == ("defaulted", {BOND: 3}, {})
+
+
+def test_margin_pays_the_last_payment_without_waiting_for_the_grace_period(world):
+    identifier = sign(world, bullet(gracePeriod="P3D"))
+    run(world, identifier, at(TODAY + 1))
+    world.do(AgreeMargin(identifier, CASH), "alice", "bob")
+    world.block()
+    leave(world, "bob")
+    assert finish(world, identifier) == ("ended", {CASH: 10_000}, {})
+    assert row_of(world, identifier).ended_ms == at(TODAY + 2)

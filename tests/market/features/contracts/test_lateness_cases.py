@@ -31,7 +31,7 @@ from tests.market.features.instruments.suspensions import suspend
 from tests.market.features.orders.stops import stopped
 from tests.market.features.settlement.fails import run
 from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account
-from tests.market.trading import HOUR_MS, TODAY, at
+from tests.market.trading import HOUR_MS, TODAY, at, calendar
 
 DUE_MS, MIDNIGHT_MS = at(TODAY + 1, 22), at(TODAY + 2)
 COSTLY = {"delinquencyPeriod": "P5D", "delinquencyRate": "3.65"}
@@ -216,6 +216,7 @@ def test_a_new_contract_has_its_first_event_today_or_later(terms, rule):
 @pytest.mark.parametrize(
     ("days", "rule"),
     [
+        (998, ""),
         (999, "1,001 events are more than 1,000"),
         (1_000, "1,002 events are more than 1,000"),
         (1_002, "1,002 events are more than 1,000"),
@@ -224,7 +225,15 @@ def test_a_new_contract_has_its_first_event_today_or_later(terms, rule):
 def test_a_contract_has_at_most_1000_events(days, rule):
     """A daily coupon, the payout and the repayment. The longest loan is refused by its cycle alone."""
     daily = {"cycleAnchorDateOfInterestPayment": on(1), "cycleOfInterestPayment": "P1D", "maturityDate": on(days)}
-    market().refuse("bad_contract", agreed(**bullet(**daily)), "alice", "bob", rule=rule)
+    assert market().judged(agreed(**bullet(**daily)), "alice", "bob")[::2] == ("bad_contract" if rule else "ok", rule)
+
+
+@pytest.mark.parametrize(("hour", "rule"), [(13, "nothing was lent or bought yet"), (14, "")])
+def test_on_its_purchase_date_an_option_is_exercised_only_from_the_settlement_time_on(hour, rule):
+    world = market()
+    world.do(calendar(), "operator")
+    exercise = ExerciseContract(sign(world, option(optionExerciseType="A", calendar="TARGET")), ALICE)
+    assert world.judged(exercise, "alice", at_ms=at(TODAY + 1, hour))[2] == rule
 
 
 @pytest.mark.parametrize("end", ["by agreement", "by delivery"])

@@ -7,7 +7,13 @@ import pytest
 
 from p2pledger.market.features.contracts.rows import ContractStatus, MarginRow
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, EndContract, ReleaseCollateral
+from p2pledger.primitives.market.contracts import (
+    AgreeMargin,
+    Eligible,
+    EndContract,
+    ExerciseContract,
+    ReleaseCollateral,
+)
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.names import asset_text
@@ -145,6 +151,17 @@ def test_a_late_tranche_is_no_exposure_and_stops_the_interest(first):
     run(world, at(TODAY + 2, 0, 1))
     world.do(AgreeMargin(identifier, CASH), "alice", "bob", at_ms=at(TODAY + 4))
     world.block()
+    assert pledged(world) == (0, 10_100)
+
+
+@either_side_first
+def test_a_called_loan_keeps_its_value_during_the_notice(first):
+    world = market()
+    terms = bullet(contractType="CLM", maturityDate=on(9), xDayNotice="P3D", nominalInterestRate="3.65")
+    identifier = sign(world, terms, first)
+    run(world, at(TODAY + 2, 9))
+    world.do(ExerciseContract(identifier, ALICE), "alice")
+    value_at(world, identifier, at(TODAY + 2, 12))
     assert pledged(world) == (0, 10_100)
 
 

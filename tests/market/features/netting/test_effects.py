@@ -20,7 +20,7 @@ from p2pledger.market.holdings.due import Due, DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.fails import AuthorisePenalties
-from p2pledger.primitives.market.instructions import Cancel
+from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.matching import NOVATED
@@ -174,6 +174,25 @@ def test_the_failing_member_is_surety_for_a_side_whose_cover_an_order_has_reache
     run(world)
     [row] = [row for key, row in world.books.rows(Guarantee) if key[17:49] == ALICE]
     assert (row.cost, (row.surety, row.surety_amount)) == (200, surety)
+
+
+def with_surety():
+    """Bob holds a purchase of shares that are worth 2.00 more. Alice's cap bears 0.50 of that, and his the rest."""
+    world = house(central="dealer", alice={SHARE: 20, CASH: 50}, bob={CASH: 250})
+    join(world, "alice", cap=50, cover={CASH: 50})
+    join(world, "bob", cap=250, cover={CASH: 250})
+    publish(world, SHARE, "1")
+    world.do([made := traded(shares(10, 800)), SetHold(made.id, BOB, True)], "sse", "bob")
+    run(world)
+    return world
+
+
+@pytest.mark.parametrize(("price", "sureties"), [(900, [100, 150]), (899, [150])])
+def test_above_her_cap_the_surety_bears_the_whole_cost_of_a_further_side(price, sureties):
+    world = with_surety()
+    world.do([made := traded(shares(10, price)), SetHold(made.id, BOB, True)], "sse", "bob")
+    fails.run(world, at(TODAY, 14, 1))
+    assert sorted(row.surety_amount for _, row in world.books.rows(Guarantee) if row.surety == BOB) == sureties
 
 
 def test_a_cancelled_side_is_valued_in_the_units_from_before_a_split():

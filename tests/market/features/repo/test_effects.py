@@ -11,23 +11,36 @@ import pytest
 
 from p2pledger.market.features.repo.rows import RepoUnder, ShortRepo, debts_under, require_agreement, require_repo
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.contracts import CorrectValue
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.repos import (
     CloseOutRepos,
     DeliverRepoPart,
     IncomeTo,
     MoveRepoMargin,
+    NovateRepo,
     PairOffRepos,
     RepriceRepo,
     RollRepo,
     SubstituteRepo,
 )
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority
 from tests.market.features.contracts.endings import debts, holdings, leave, quote
-from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_SHARE, reorganise, with_outturns
+from tests.market.features.corporate_actions import open_trades
+from tests.market.features.corporate_actions.reorganising import (
+    MANDATORY,
+    NEW_SHARE,
+    outturn,
+    reorganise,
+    terms_of,
+    with_outturns,
+)
 from tests.market.features.corporate_actions.servicing import announced, fund, gains, money_of
 from tests.market.features.instruments.suspensions import suspend
 from tests.market.features.repo.repos import (
@@ -50,6 +63,7 @@ from tests.market.trading import HOUR_MS, TODAY, at, calendar, salt
 
 NO_CALLS = replace(TERMS, threshold=10**9, grace_days=0)
 CSDC = account("csdc")
+CUT_OFF_MS = at(TODAY + 1, 16, ms=999)
 
 
 @cache
@@ -204,6 +218,14 @@ def test_a_pledge_passes_on_income_for_its_agreed_term(world, end, event, record
     assert gains(world, before) == {"alice": 15_000 - 1_500 * is_passed_on, "bob": 15_000 + 1_500 * is_passed_on}
 
 
+def test_the_redemption_of_a_pledge_is_no_income(world):
+    before = money_of(world)
+    identifier = started(world, PLEDGED_REPO, income=IncomeTo.BUYER)
+    fund(world, announced(world, kind=ActionKind.REDEMPTION, per=1, amount=100), 200_000)
+    until(world, 4)
+    assert (statuses(world, identifier), gains(world, before)) == (["ended"], {"alice": 100_000, "bob": 100_000})
+
+
 @pytest.mark.parametrize(("has_income", "expected"), [(True, "ok"), (False, "bad_repo")])
 def test_margin_can_secure_income_that_is_owed_after_the_last_repo(world, has_income, expected):
     started(world, end_day=TODAY + 1)
@@ -265,6 +287,39 @@ def test_only_an_order_over_the_sellers_own_pledges_stops_a_roll(world, frozen, 
     orders = [by_authority(power=Power.FREEZE, account=x, asset=asset) for x, asset in ((ALICE, frozen), (BOB, CASH))]
     world.do(orders, "regulator", "court")
     assert world.judged(RollRepo(identifier, TODAY + 4), *BOTH)[0] == expected
+
+
+def test_a_roll_leaves_a_former_partners_new_pairing_alone(world):
+    first, second, third = (started(world, end_day=TODAY + 1) for _ in range(3))
+    world.do([PairOffRepos(first, second), PairOffRepos(second, third), RollRepo(first, TODAY + 3)], *BOTH)
+    until(world, 1)
+    assert (statuses(world, first, second, third), row(world, second).paired_with) == (
+        ["replaced", "ended", "ended"],
+        third,
+    )
+
+
+@pytest.mark.parametrize(("last_block_ms", "expected"), [(CUT_OFF_MS - 1, "bad_repo"), (CUT_OFF_MS, "ok")])
+def test_an_outage_gives_another_hour_unless_the_deadline_has_passed(world, last_block_ms, expected):
+    identifier = started(world, end_day=TODAY + 1)
+    leave(world, "alice")
+    run(world, last_block_ms)
+    world.wait_until(at(TODAY + 3, 9))
+    deadline_ms = CUT_OFF_MS if expected == "ok" else at(TODAY + 3, 10)
+    assert row(world, identifier).delay.deadline_ms == deadline_ms
+    assert world.judged(CloseOutRepos(BOB, ALICE, CASH), "bob")[0] == expected
+
+
+def test_a_substitution_that_makes_the_buyer_short_ends_the_sellers_call_at_once(world):
+    identifier = started(world)
+    quote(world, {BOND: "0.8"}, 1)
+    world.do(TERMS, *BOTH)
+    until(world, 1)
+    assert require_agreement(world.books, TERMS.id).called == 1_800
+    world.do(SubstituteRepo(identifier, SHARE, 100), *BOTH)
+    assert require_agreement(world.books, TERMS.id).called == 0
+    world.block()
+    assert [(each.debtor, each.amount) for each in require_agreement(world.books, TERMS.id).calls] == [(BOB, 7_000)]
 
 
 # Joint settlement
@@ -385,6 +440,45 @@ def test_an_amendment_keeps_only_the_outturns_that_are_in_use(world, is_in_use, 
     reorganise(world, MANDATORY["spin_off"])
     world.do(NO_CALLS, *BOTH)
     assert [each.asset for each in require_agreement(world.books, TERMS.id).received] == received
+
+
+@pytest.mark.parametrize(("action", "expected"), [("merger", "ok"), ("cash_merger", "bad_repo")])
+def test_a_novation_accepts_money_only_next_to_a_security(world, action, expected):
+    world.do(replace(NO_CALLS, by=CAROL), "carol", "bob")
+    identifier = started(world, asset=SHARE, units=70)
+    reorganise(world, MANDATORY[action])
+    assert world.judged(NovateRepo(identifier, CAROL), "carol", *BOTH)[0] == expected
+
+
+def test_substituted_collateral_is_no_outturn(world):
+    identifier = started(world, asset=SHARE, units=70)
+    reorganise(world, MANDATORY["merger"])
+    assert row(world, identifier).is_replaced
+    world.do(SubstituteRepo(identifier, BOND), *BOTH)
+    assert (row(world, identifier).is_replaced, world.free("bob", NEW_SHARE)) == (False, 0)
+
+
+def test_an_open_call_stands_while_a_merger_leaves_the_collateral_without_a_price(world):
+    started(world, PLEDGED_REPO, asset=SHARE, units=70)
+    world.do([CorrectValue(account("auditor"), asset_text(SHARE), TODAY, "1.5", "typo")], "auditor")
+    world.do(replace(TERMS, greatest_age=0, grace_days=3), *BOTH)
+    reorganise(world, MANDATORY["merger"])
+    until(world, 1, 9)
+    assert [(each.debtor, each.amount) for each in require_agreement(world.books, TERMS.id).calls] == [(ALICE, 2_800)]
+
+
+def test_rights_that_are_owed_as_income_follow_their_own_split(world):
+    started(world, asset=SHARE, units=70, end_day=TODAY + 9)
+    leave(world, "bob", 0, SHARE)
+    open_trades.pay(world, "rights")
+    run(world, at(TODAY + 1, 17))
+    reorganise(world, terms_of(ReorganisationKind.SPLIT, outturn(NEW_SHARE, 3), asset=NEW_SHARE))
+    assert [(each.payer, each.money, each.total) for each in debts_under(world.books, TERMS.id)] == [
+        (BOB, NEW_SHARE, 3 * 140)
+    ]
+    world.do(Transfer(DAVE, BOB, NEW_SHARE, 3 * 140), "dave")
+    until(world, 2)
+    assert (debts_under(world.books, TERMS.id), world.free("alice", NEW_SHARE)) == ([], 3 * 2_000)
 
 
 # The costs of tasks (docs/reference/protocol/scheduled-tasks.md)
