@@ -15,7 +15,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.bookings.deals import KEPT_MS, Deal
-from p2pledger.market.features.settlement.trade.trade_keys import charge
+from p2pledger.market.features.settlement.trade.trade_keys import add_search_work
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
@@ -100,7 +100,7 @@ def listed_equals(books: Books, block: BlockContext, deal: Deal, other: bytes) -
         if count == MAX_LISTS:
             raise Refused(Reason.ALREADY_BOOKED, "there are too many bookings to compare")
         if count >= _LISTS_IN_BASE_COST:
-            charge(block, SEARCH_STEP_WORK)
+            add_search_work(block, SEARCH_STEP_WORK)
         records = row.terms.prefixes
         if digest not in records or len(records) % LIST_RECORD.size:
             continue

@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Processing,
     Settlement,
+    Situation,
     TradeId,
     affirmation_key,
     leg_key,
@@ -44,7 +45,6 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.netting import SetNetting
 from p2pledger.primitives.names import AssetKind, object_id
-from p2pledger.primitives.responses.matching import NOVATED
 
 MAX_NETTED_LEGS: Final = 32
 """The most legs of a netted instruction. One with more settles gross."""
@@ -171,5 +171,5 @@ def novate(
         put_former_legs(books, identifier, _former_side(former, account, central))
         pass_consent(books, trade.identifier, row, account, identifier, account)
         sides[account] = PrincipalTrade(TradeId(identifier), side, legs)
-    close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, NOVATED)
+    close(books, trade.identifier, row, Processing.CANCELLED, IsoReason.CANS, Situation.NOVATED)
     return sides

@@ -27,7 +27,7 @@ from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
-from p2pledger.market.rule import Refused
+from p2pledger.market.rule import Refused, truncate_rule_name
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -311,6 +311,11 @@ class InstructionRow(TableRow):
         if self.rule.startswith(MATCH_REFUSED):  # The obstacle's name follows.
             return Situation.MATCH_REFUSED
         return _SITUATIONS.get(self.rule, Situation.OTHER)
+
+    def with_situation(self, situation: Situation, obstacle: str = "") -> InstructionRow:
+        """Return the row in this situation. ``obstacle`` names the rule that has refused a match."""
+        assert not obstacle or situation is Situation.MATCH_REFUSED, "any other text is compared as a whole"
+        return replace(self, rule=truncate_rule_name(situation.value + obstacle))
 
     @property
     def is_replaced(self) -> bool:

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Processing,
     Settlement,
+    Situation,
     principal_of,
     put_instruction,
     require_instruction,
@@ -45,7 +46,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import AllocateBlock
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import ALLOCATED
 from p2pledger.primitives.text.amounts import amount_text
 
 
@@ -80,7 +80,7 @@ class AllocateBlockRule:
         if block.has(Gate.LABELLED_CHARGES):
             pieces = replace(pieces, allocated_by=operation.account, shares=operation.allocations)
         books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
-        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI, ALLOCATED)
+        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI, Situation.ALLOCATED)
         if block.has(Gate.PLACE_OF_TRADE):
             place_allocations(books, block, identifier, allocations_of(books, identifier))
 

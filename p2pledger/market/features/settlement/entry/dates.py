@@ -6,6 +6,8 @@ may still be open. The checks for those cases run after matching, when it is kno
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.retired import horizon_day, require_in_window
@@ -54,9 +56,10 @@ def may_be_late(block: BlockContext, operation: Instruct) -> bool:
 
 
 def require_timely(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
-    """Refuse an instruction from before the duplicate window or a reorganisation, where it cannot be checked.
+    """Refuse an instruction whose trade date is too old, unless matching has shown that its trade is still open.
 
-    An instruction that has just matched is usually exempt: its waiting counterpart shows that the trade is still open.
+    Before the duplicate window, it may repeat a trade that the ledger has forgotten. Before a reorganisation, its legs
+    count old units. A side may still wait with those, unless its trade may be too old to have a trade key.
     """
     if not may_be_late(block, operation):
         return
@@ -65,19 +68,33 @@ def require_timely(books: Books, block: BlockContext, identifier: bytes, operati
     missed = first_missed(books, assets, day)
     if day >= horizon_day(books) and not missed:
         return
+
     block.effort.note(SlowPath.OLD_TRADE_DATE)
     row = require_instruction(books, identifier)
-    # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
-    if not row.pair or (row.is_side and row.reference and not _has_named_trade(books, identifier, row)):
+    if not _has_found_its_trade(books, identifier, row):
         require_in_window(books, day)
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
-    is_from_before_upgrade = upgrade and missed and missed[0] < upgrade.time_ms  # Its trade may lack a key.
-    if not row.pair and (is_from_before_upgrade or not row.is_side):
-        for index, asset in enumerate(assets):
-            try:
-                require_present_units(books, [asset], day)
-            except Refused as refusal:
-                raise Refused(refusal.reason, leg_rule(index, refusal)) from None
+    trade_may_lack_key = upgrade and missed and missed[0] < upgrade.time_ms
+    may_wait = row.is_side and not trade_may_lack_key
+    if not row.pair and not may_wait:
+        _require_present_legs(books, assets, day)
+
+
+def _has_found_its_trade(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether an old instruction has matched in a way that rules out a second trade."""
+    if row.is_side and row.reference:
+        # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
+        return _has_named_trade(books, identifier, row)
+    return bool(row.pair)
+
+
+def _require_present_legs(books: Books, assets: Sequence[bytes], trade_day: int) -> None:
+    """Refuse the first leg whose asset has been reorganised since the trade date, and name its number."""
+    for index, asset in enumerate(assets):
+        try:
+            require_present_units(books, [asset], trade_day)
+        except Refused as refusal:
+            raise Refused(refusal.reason, leg_rule(index, refusal)) from None
 
 
 def _require_no_forgotten_trade(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:

@@ -98,9 +98,10 @@ def _require_unused_identifier(books: Books, block: BlockContext, identifier: by
 
 def _mark_start_of_matching(books: Books, block: BlockContext) -> None:
     """With a network's first instruction, record that it has no older ones for ``rekeying.py`` to upgrade."""
-    if block.has(Gate.FIRMS_MATCH) and books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
-        upgrade = MatchingUpgrade(terms_height=int(block.has(Gate.PLACE_OF_TRADE)))
-        books.put(MatchingUpgrade, MatchingUpgrade.key(), upgrade)
+    if not block.has(Gate.FIRMS_MATCH) or books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
+        return
+    terms_height = 1 if block.has(Gate.PLACE_OF_TRADE) else 0  # All instructions, from block 1 on, are listed by terms.
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(terms_height=terms_height))
 
 
 def _with_implied_counterparty(books: Books, block: BlockContext, operation: Instruct) -> Instruct:

@@ -64,7 +64,8 @@ def take_legs(
 ) -> None:
     """Append legs to an instruction, and write its row. After its last leg, accept and ``place`` it.
 
-    ``is_changed`` is false for a correction that changes nothing, whose sender has not caused a delay.
+    If it then matches late, its sender pays the penalty. ``is_changed`` is false for a correction that changes nothing:
+    that has caused no delay, and so does not make its sender the payer.
     """
     assert row.processing is Processing.PENDING, "an accepted instruction has all of its legs"
     _validate_legs(books, block, row, legs)
@@ -86,7 +87,8 @@ def take_legs(
         block.effort.note(SlowPath.DEFAULTER)
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, IN_DEFAULT)
     else:
-        place(books, block, identifier, row, row.by if is_changed else b"")
+        pays_if_late = row.by if is_changed else b""
+        place(books, block, identifier, row, pays_if_late)
 
 
 def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:

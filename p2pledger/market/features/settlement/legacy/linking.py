@@ -26,7 +26,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     BOTH_FIRMS,
     KeyedInstruction,
     TradeKey,
-    charge,
+    add_search_work,
     find_listing,
     list_side,
     list_trade,
@@ -73,7 +73,7 @@ def attach_to_trade(
             has_retired = True
         elif is_live(books, candidate, trade):
             agreed = listing.legs or legs_of(books, candidate)
-            charge(block, 0 if only else len(agreed) * SEARCH_STEP_WORK)
+            add_search_work(block, 0 if only else len(agreed) * SEARCH_STEP_WORK)
             if side.settle_day == trade.settle_day and (legs := _stated_legs(books, key, identifier, side, agreed)):
                 _link(books, block, key, identifier, side, candidate, legs, agreed)
                 list_side(books, key, identifier, trade.origin)

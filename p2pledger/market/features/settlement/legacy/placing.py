@@ -36,7 +36,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     MAX_CANDIDATES,
     SIDE,
     KeyedInstruction,
-    charge,
+    add_search_work,
     key_of,
     list_side,
 )
@@ -98,7 +98,7 @@ def place_again(books: Books, block: BlockContext, identifier: bytes, trade: byt
         return
     if (key := key_of(books, identifier, row)) is None:
         return
-    charge(block, row.leg_count * SEARCH_STEP_WORK)
+    add_search_work(block, row.leg_count * SEARCH_STEP_WORK)
     mark = books.savepoint()
     if row.is_unmatched:
         stop_waiting(books, identifier, row)

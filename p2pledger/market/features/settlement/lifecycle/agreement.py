@@ -53,6 +53,9 @@ def match_instruction(
 ) -> None:
     """Make an instruction a trade: count it toward its sides' limits, schedule its settlement and write its row.
 
+    In a real-time market, a trade that is ready is due at once, or when its settlement date opens. Any other waits for
+    the settlement time or a netting cycle (``first_attempt_ms``).
+
     ``last`` is the account that has completed the match, if any. It pays the penalty if the match is late.
     """
     use_limits(books, identifier, row, by_firm=block.has(Gate.FIRMS_ARE_RESPONSIBLE))
@@ -73,8 +76,9 @@ def _list_for_later_instructions(books: Books, block: BlockContext, identifier: 
     """List a new trade by its common reference and by its terms, so that a later side or report can find it."""
     if block.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
-    may_be_sought = not (row.pair and books.is_empty(Table.VENUES))  # Only a venue's report seeks a pair by its terms.
-    if block.has(Gate.PLACE_OF_TRADE) and may_be_sought and (key := subject_of(books, identifier, row)):
+    if row.pair and books.is_empty(Table.VENUES):
+        return  # Only a venue's report would seek a pair by its terms.
+    if block.has(Gate.PLACE_OF_TRADE) and (key := subject_of(books, identifier, row)):
         list_by_terms(books, key, identifier, row)
 
 

@@ -18,6 +18,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     Matched,
     Processing,
+    Situation,
     put_instruction,
     with_due,
 )
@@ -37,13 +38,16 @@ def terminate(
     row: InstructionRow,
     processing: Processing,
     reason: IsoReason,
-    rule: str = "",
+    why: Situation | str = Situation.OTHER,
 ) -> None:
-    """Cancel or reject an instruction for good, and start its retention period."""
+    """Cancel or reject an instruction for good, and start its retention period.
+
+    ``why`` is a ``Situation`` if later rules depend on it, and otherwise a text for users.
+    """
     if block.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
         unlist(books, identifier, row)
     end_fail(books, block, identifier, row)
-    close(books, identifier, row, processing, reason, rule)
+    close(books, identifier, row, processing, reason, why)
     list_cancellation(books, block, identifier, row.trade_day)
     collect_added_charges(books, block, identifier)
 
@@ -56,7 +60,12 @@ def end_fail(books: Books, block: BlockContext, identifier: bytes, row: Instruct
 
 
 def close(
-    books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
+    books: Books,
+    identifier: bytes,
+    row: InstructionRow,
+    processing: Processing,
+    reason: IsoReason,
+    why: Situation | str = Situation.OTHER,
 ) -> None:
     """End an instruction that holds no units, and remove it from the task queue and the matching index.
 
@@ -69,6 +78,5 @@ def close(
     if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
         stop_waiting(books, identifier, row)
     row = with_due(books, identifier, row, None, 0)
-    put_instruction(
-        books, identifier, replace(row, processing=processing, reason=reason, rule=truncate_rule_name(rule))
-    )
+    rule = why.value if isinstance(why, Situation) else truncate_rule_name(why)
+    put_instruction(books, identifier, replace(row, processing=processing, reason=reason, rule=rule))

@@ -15,15 +15,14 @@ from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.expiry import with_expiry
 from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm
 from p2pledger.market.features.settlement.rows import (
-    CANNOT_TRADE,
     MAX_UNMATCHED_DAYS,
-    REJECTED_BY_PARTICIPANT,
     AffirmationRow,
     InstructionRow,
     IsoReason,
     Matched,
     Processing,
     Settlement,
+    Situation,
     affirmation_key,
     participants_of,
     require_instruction,
@@ -60,8 +59,9 @@ def can_be_resent(books: Books, identifier: bytes, row: InstructionRow) -> bool:
 def reject(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
     """Cancel an instruction for one participant, or without one for the ledger. The others' sides become rejected."""
     sides = {each: require_instruction(books, each) for each in (identifier, *row.followers)}
-    reason, rule = (IsoReason.CANI, REJECTED_BY_PARTICIPANT) if account else (IsoReason.CANS, CANNOT_TRADE)
-    terminate(books, block, identifier, row, Processing.CANCELLED, reason, rule)
+    reason = IsoReason.CANI if account else IsoReason.CANS
+    situation = Situation.REJECTED_BY_PARTICIPANT if account else Situation.CANNOT_TRADE
+    terminate(books, block, identifier, row, Processing.CANCELLED, reason, situation)
     if not block.has(Gate.FIRMS_MATCH):
         return
     for each, side in sides.items():

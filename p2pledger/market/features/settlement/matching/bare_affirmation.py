@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     Processing,
+    Situation,
     legs_of,
     principal_of,
     require_instruction,
@@ -35,7 +36,6 @@ from p2pledger.market.features.settlement.unusual import note_bare_affirmation
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import SUPERSEDED
 
 
 def match_affirmed(
@@ -74,7 +74,7 @@ def supersede(books: Books, block: BlockContext, identifier: bytes, row: Instruc
         row = carry(books, identifier, row, account, require_participant(books, own, account))
         if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
             pass_consent(books, own, own_row, account, identifier, account)
-    terminate(books, block, own, own_row, Processing.CANCELLED, IsoReason.CANI, SUPERSEDED)
+    terminate(books, block, own, own_row, Processing.CANCELLED, IsoReason.CANI, Situation.SUPERSEDED)
     return row
 
 

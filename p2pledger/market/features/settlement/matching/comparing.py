@@ -12,7 +12,7 @@ from p2pledger.market.features.settlement.legs.charges import charges_of, label_
 from p2pledger.market.features.settlement.rows import AssetId, FirmId, LegRow, legs_of
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of
-from p2pledger.market.features.settlement.trade.trade_keys import BOTH_FIRMS, TradeKey, charge
+from p2pledger.market.features.settlement.trade.trade_keys import BOTH_FIRMS, TradeKey, add_search_work
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
@@ -90,7 +90,7 @@ def whole_legs(books: Books, block: BlockContext, key: TradeKey, trade: TradeRec
     All but those between the two firms count as charges, since a trade from before rules version 9 has no labels.
     """
     parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts
-    charge(block, parts * SEARCH_STEP_WORK)
+    add_search_work(block, parts * SEARCH_STEP_WORK)
     legs = [*trade.legs, *(leg for number in range(parts) for leg in legs_of(books, part_id(trade.id, number + 1)))]
     return [*(replace(leg, is_charge=not is_between_firms(books, key, leg)) for leg in legs), *trade.row.added_charges]
 

@@ -26,9 +26,10 @@ The core decides only that an instruction is new (``native/market/instruction_en
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from operator import itemgetter
+from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
@@ -43,7 +44,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     UNREPORTED,
     KeyedInstruction,
     TradeKey,
-    charge,
+    add_search_work,
     has_listings,
     listed,
     terms_key,
@@ -57,6 +58,17 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Origin
 
 Listings = Sequence[tuple[bytes, KeyedInstruction]]
+_NO_TRADE: Final = TradeId(b"")
+
+
+class _Distance(NamedTuple):
+    """How far a side is from an equal trade. The accounts count before the cash."""
+
+    has_other_accounts: bool
+    cash: int
+
+
+_EXACT: Final = _Distance(has_other_accounts=False, cash=0)
 
 
 class Answer(Enum):
@@ -71,7 +83,7 @@ class Decision:
     """An answer, and the trade that it concerns."""
 
     answer: Answer
-    trade: TradeId = TradeId(b"")
+    trade: TradeId = _NO_TRADE
     link: Link | None = None
     """How a side that is a counterpart relates to the trade."""
     is_in_doubt: bool = False
@@ -79,18 +91,24 @@ class Decision:
 
 
 def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
-    """Compare a side with the trades that its firm has not booked. ``only`` limits a search by reference to one."""
+    """Compare a side with the trades that its firm has not booked, as in the first table above.
+
+    If ``only`` names a trade, a search by common reference ignores all others.
+    """
     unbooked = key.bit_of(books, side.sender), BOTH_FIRMS  # The classes of those trades, in ``trade_keys.py``.
-    if key.reference:
-        list_earlier_trades(books, block, key)
-        decision = _compare_with_trades(books, block, side, key, listed(books, key, *unbooked, only=only))
-        if decision.answer is not Answer.NEW:
-            return decision
-    elif side.row.venue:
-        equal = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *unbooked)
-        decision = _compare_with_trades(books, block, side, key, equal)
+    if side.row.venue and not key.reference:
+        with_terms = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *unbooked)
+        decision = _compare_with_trades(books, block, side, key, with_terms)
         # Without a reference, a trade that differs is simply another one.
         return Decision(Answer.NEW) if decision.answer is Answer.CONFLICT else decision
+
+    if key.reference:
+        list_earlier_trades(books, block, key)
+        with_reference = listed(books, key, *unbooked, only=only)
+        decision = _compare_with_trades(books, block, side, key, with_reference)
+        if decision.answer is not Answer.NEW:
+            return decision
+
     if trade := doubted_trade(books, block, side, key):
         return Decision(Answer.CONFLICT, trade, is_in_doubt=True)
     return Decision(Answer.NEW)
@@ -99,46 +117,59 @@ def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: Trade
 def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
     """Return a venue's trade or an allocation that a side may repeat without saying so; empty if there is none.
 
-    An allocation can be over the counter too, so only a reference tells such a side from it.
+    A side that names a venue is never in doubt. One that is over the counter repeats no venue's trade. But it may
+    repeat an allocation without a venue, unless it has a common reference, which would have found that allocation.
     """
-    if side.row.venue or (side.row.otc and key.reference) or not has_listings(books, key.trade_day):
-        return TradeId(b"")
+    is_unambiguous = side.row.venue or (side.row.otc and key.reference)
+    if is_unambiguous or not has_listings(books, key.trade_day):
+        return _NO_TRADE
     terms = terms_key(books, key, side.row, side.legs)
     for identifier, _ in with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS):
         block.effort.note(SlowPath.LISTED_TRADE)
-        if not side.row.otc or ((trade := books.row(InstructionRow, identifier)) and not trade.place_of_trade):
+        if not side.row.otc or _has_no_venue(books, identifier):
             return TradeId(identifier)
-    return TradeId(b"")
+    return _NO_TRADE
+
+
+def _has_no_venue(books: Books, identifier: bytes) -> bool:
+    trade = books.row(InstructionRow, identifier)
+    return trade is not None and not trade.place_of_trade
 
 
 def _compare_with_trades(
     books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings
 ) -> Decision:
-    """Choose among a side's candidates: the nearest equal one, or else a differing one, or else a retired one."""
-    equal: list[tuple[tuple[bool, int], Decision]] = []
+    """Choose among a side's candidates: the nearest equal one, or else the first that differs, or that has retired."""
+    equal: list[tuple[_Distance, Decision]] = []
     conflict = repeat = None
     for identifier, listing in candidates:
         block.effort.note(SlowPath.LISTED_TRADE)
         trade = load_trade(books, identifier)
         if trade is None or trade.row.trade_day != key.trade_day:
             repeat = repeat or Decision(Answer.REPEAT, TradeId(identifier))
-        elif is_live(books, trade.id, trade.row) and _may_be_its_place(books, side, trade, key):
-            agreed = first_legs(books, trade, listing)
-            charge(block, len(agreed) * SEARCH_STEP_WORK)
-            if (link := compare_side(books, key, side, trade, agreed)) is None:
-                conflict = conflict or Decision(Answer.CONFLICT, trade.id)
-                continue
-            distance = _distance(books, key, side, link)
-            equal.append((distance, Decision(Answer.COUNTERPART, trade.id, link)))
-            if not any(distance):
-                break
-    return min(equal, key=itemgetter(0))[1] if equal else conflict or repeat or Decision(Answer.NEW)
+            continue
+        if not is_live(books, trade.id, trade.row) or not _may_be_its_place(books, side, trade, key):
+            continue
+
+        agreed = first_legs(books, trade, listing)
+        add_search_work(block, len(agreed) * SEARCH_STEP_WORK)
+        if (link := compare_side(books, key, side, trade, agreed)) is None:
+            conflict = conflict or Decision(Answer.CONFLICT, trade.id)
+            continue
+        distance = _distance(books, key, side, link)
+        equal.append((distance, Decision(Answer.COUNTERPART, trade.id, link)))
+        if distance == _EXACT:
+            break
+
+    if equal:
+        _, nearest = min(equal, key=itemgetter(0))
+        return nearest
+    return conflict or repeat or Decision(Answer.NEW)
 
 
-def _distance(books: Books, key: TradeKey, side: TradeRecord, link: Link) -> tuple[bool, int]:
-    """Rank an equal trade: first by whether it has other accounts than the side, then by the difference in cash."""
-    apart = sum(abs(one.amount - other.amount) for one, other in zip(link.legs, side.legs, strict=True))
-    return not has_own_accounts(books, key, side, link), apart
+def _distance(books: Books, key: TradeKey, side: TradeRecord, link: Link) -> _Distance:
+    cash = sum(abs(one.amount - other.amount) for one, other in zip(link.legs, side.legs, strict=True))
+    return _Distance(has_other_accounts=not has_own_accounts(books, key, side, link), cash=cash)
 
 
 def _may_be_its_place(books: Books, side: TradeRecord, trade: TradeRecord, key: TradeKey) -> bool:
@@ -170,27 +201,43 @@ def first_legs(books: Books, trade: TradeRecord, listing: KeyedInstruction | Non
 def decide_report(
     books: Books, block: BlockContext, report: TradeRecord, key: TradeKey, sides: Sequence[bytes]
 ) -> Decision:
-    """Compare a venue's report with the firms' own trades. ``sides`` are the sides that name it."""
+    """Compare a venue's report with the firms' own trades, as in the second table above.
+
+    ``sides`` are the sides that name the report. Their trades are compared first, and then those that only equal it.
+    """
     equal = dict(with_equal_terms(books, terms_key(books, key, report.row, report.legs), UNREPORTED))
-    waiting_firms, conflict = 0, TradeId(b"")
+    waiting_firms = 0  # The bits of the firms that have an unmatched side for this report.
+    doubted = _NO_TRADE
     for side in sides:
         trade = load_trade(books, side)
         if trade is None:
             return Decision(Answer.REPEAT, TradeId(side))
         if trade.row.origin is Origin.PARTY and is_live(books, trade.id, trade.row):
-            if trade.row.venue:
+            if trade.row.venue:  # Another report is linked to it.
                 return Decision(Answer.REPEAT, trade.id)
-            if has_same_principal(books, key, report, trade, first_legs(books, trade, equal.get(trade.id))):
+            agreed = first_legs(books, trade, equal.get(trade.id))
+            if has_same_principal(books, key, report, trade, agreed):
                 return Decision(Answer.COUNTERPART, trade.id)
-            conflict = conflict or trade.id
+            doubted = doubted or trade.id
         elif trade.row.matched is Matched.UNMATCHED:
             waiting_firms |= key.bit_of(books, trade.sender)
+
     if equal:
         block.effort.note(SlowPath.LISTED_TRADE)
-    if not conflict and waiting_firms != BOTH_FIRMS:
-        free = (each for each in equal if not any(held.has_same_figures for held in held_reports(books, each)))
-        conflict = _held_back_by(books, report) or TradeId(next(free, b""))
-    return Decision(Answer.CONFLICT, conflict, is_in_doubt=True) if conflict else Decision(Answer.NEW)
+    # If both firms still wait for this report, an equal trade of theirs is another one.
+    if not doubted and waiting_firms != BOTH_FIRMS:
+        doubted = _held_back_by(books, report) or _first_without_held_report(books, equal)
+    if doubted:
+        return Decision(Answer.CONFLICT, doubted, is_in_doubt=True)
+    return Decision(Answer.NEW)
+
+
+def _first_without_held_report(books: Books, trades: Iterable[bytes]) -> TradeId:
+    """Return the first trade that keeps no equal report in doubt yet. A trade can be repeated by only one report."""
+    for trade in trades:
+        if not any(held.has_same_figures for held in held_reports(books, trade)):
+            return TradeId(trade)
+    return _NO_TRADE
 
 
 def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
@@ -208,7 +255,7 @@ def sides_awaiting(books: Books, block: BlockContext, report: TradeRecord, key: 
     terms, venue = terms_key(books, key, report.row, first_legs(books, report)), report.row.place_of_trade
     found = []
     for identifier, _ in with_equal_terms(books, terms, AWAITING_REPORT + 1, AWAITING_REPORT + 2):
-        charge(block, SEARCH_STEP_WORK)
+        add_search_work(block, SEARCH_STEP_WORK)
         side = load_trade(books, identifier)
         if side and side.row.venue and venue and firm_of(books, side.row.venue) == firm_of(books, venue):
             found.append((abs(terms_key(books, key, side.row, side.legs).cash - terms.cash), identifier))

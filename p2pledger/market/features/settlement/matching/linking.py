@@ -36,8 +36,9 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     UNBOOKED,
     KeyedInstruction,
+    TermsKey,
     TradeKey,
-    charge,
+    add_search_work,
     find_listing,
     list_by_terms,
     list_side,
@@ -64,7 +65,7 @@ def sides_with(books: Books, block: BlockContext, key: TradeKey, *classes: int, 
     list_earlier_trades(books, block, key)
     sides = [side for side, _ in listed(books, key, *classes) if side != besides]
     if sides:
-        charge(block, len(sides) * SEARCH_STEP_WORK)
+        add_search_work(block, len(sides) * SEARCH_STEP_WORK)
     return sides
 
 
@@ -74,28 +75,37 @@ def link_side(
     """Make a side follow its trade, which takes over the side's holds, consents, affirmations and new charges."""
     pass_holds(books, block, side.id, side.sender, principal)
     pass_consents(books, key, side.id, side.row, principal)
-    trade = _with_sides_affirmations(books, block, key, side, principal, link)
+    trade_row = _with_sides_affirmations(books, block, key, side, principal, link)
+    _put_follower(books, side, principal, trade_row.calendar, link)
 
+    # The trade's listings say which firms have yet to book it, so they are written again after the link.
+    terms = terms_key(books, key, trade_row, link.agreed)
+    old_listing = unlist_by_terms(books, terms, principal, *UNBOOKED)
+    trade_row = replace(trade_row, links=trade_row.links + side.id)
+    put_instruction(books, principal, trade_row)
+    add_charges(books, block, principal, link.new_charges)
+    if old_listing:
+        list_by_terms(books, key, principal, trade_row, old_listing.legs, is_reported=True)
+    if key.reference:
+        list_side(books, key, side.id, trade_row.origin)
+    _relist_by_reference(books, key, principal, trade_row)
+
+    _end_doubts(books, block, terms, key.bit_of(books, side.sender), principal)
+
+
+def _put_follower(books: Books, side: TradeRecord, principal: TradeId, calendar: str, link: Link) -> None:
+    """Write a side as a follower: without a task of its own, and with its trade's calendar, accounts and amounts."""
     row = with_due(books, side.id, side.row, None, 0)
-    row = replace(row, calendar=trade.calendar, pair=principal, is_principal=False)
+    row = replace(row, calendar=calendar, pair=principal, is_principal=False)
     restate(books, side.id, row, row.counterparty, link.legs)
 
-    # The trade's listings say which firms have yet to book it, so both are written again.
-    terms = terms_key(books, key, trade, link.agreed)
-    by_terms = unlist_by_terms(books, terms, principal, *UNBOOKED)
-    trade = replace(trade, links=trade.links + side.id)
-    put_instruction(books, principal, trade)
-    add_charges(books, block, principal, link.new_charges)
-    if by_terms:
-        list_by_terms(books, key, principal, trade, by_terms.legs, is_reported=True)
-    if key.reference:
-        list_side(books, key, side.id, trade.origin)
-    _relist_by_reference(books, key._replace(reference=key.reference or trade.reference), principal, trade)
 
-    # The firm has its booking now, so its other sides with these terms are no longer in doubt.
-    for doubtful, _ in with_equal_terms(books, terms, AWAITING_REPORT + key.bit_of(books, side.sender)):
-        if (other := books.row(InstructionRow, doubtful)) and other.conflict == principal:
-            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, doubtful)
+def _end_doubts(books: Books, block: BlockContext, terms: TermsKey, firm_bit: int, trade: TradeId) -> None:
+    """Have a firm's sides placed again if they are in doubt about a trade. It has booked that trade by another side."""
+    for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + firm_bit):
+        row = books.row(InstructionRow, side)
+        if row is not None and row.conflict == trade:
+            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, side)
 
 
 def _with_sides_affirmations(
@@ -115,6 +125,8 @@ def _with_sides_affirmations(
 
 
 def _relist_by_reference(books: Books, key: TradeKey, principal: TradeId, trade: InstructionRow) -> None:
+    """Move a trade's listing to the class of the firms that have still not booked it."""
+    key = key._replace(reference=key.reference or trade.reference)  # The side may have found it by its terms.
     if found := find_listing(books, key, principal):
         row_key, listing = found
         books.put(KeyedInstruction, row_key, None)

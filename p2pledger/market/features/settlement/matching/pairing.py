@@ -14,7 +14,7 @@ from p2pledger.market.conditions.parties import customer_of
 from p2pledger.market.features.settlement.legs.charges import charges_of
 from p2pledger.market.features.settlement.lifecycle.agreement import is_seller, merge_pair
 from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, require_participant
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, require_participant
 from p2pledger.market.features.settlement.search.firms import (
     firms_of,
     legs_by_firm,
@@ -31,9 +31,11 @@ from p2pledger.primitives.reasons import Reason
 
 
 def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeRecord, last: bytes = b"") -> None:
-    """Match two instructions that agree. ``last`` has just entered or changed its terms, and pays for a late match.
+    """Match two instructions that agree.
 
-    The seller's instruction becomes the principal, so its cash amount settles. Otherwise the waiting one does.
+    The seller's instruction becomes the principal, so its cash amount settles. If neither or both sell, the waiting one
+    does. ``last`` is the account that has just entered or changed its terms, and so pays for a late match. Without one,
+    the sender of the later instruction pays, if that came late.
     """
     new_sells = is_seller(books, new.row, new.principal_legs)
     waiting_sells = is_seller(books, waiting.row, waiting.principal_legs)
@@ -44,7 +46,8 @@ def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeReco
         head_row, tail_row = head.row, tail.row
         require_able_to_trade(books, block, head.id, head.row)
         require_unexpelled(books, [tail.sender])
-    merge_pair(books, block, head.id, head_row, tail.id, tail_row, last or _late_sender(books, new.row, waiting.row))
+    pays_if_late = last or _late_sender(books, new.row, waiting.row)
+    merge_pair(books, block, head.id, head_row, tail.id, tail_row, pays_if_late)
 
 
 def _reconcile(
@@ -67,29 +70,43 @@ def _reconcile(
 def _exchange_accounts(
     books: Books, head: TradeRecord, tail: TradeRecord, numbers: dict[int, int]
 ) -> tuple[InstructionRow, InstructionRow]:
-    """Give each instruction the accounts that the other's firm has chosen. Return their rows."""
+    """Give each instruction the accounts that the other's firm has chosen. Return their rows.
+
+    ``numbers`` maps the number of each of the head's legs to that of the same leg in the tail. The tail chooses its own
+    firm's accounts, and the head all others.
+    """
     if not (head.row.firms or tail.row.firms):
         return head.row, tail.row
-    legs, tail_legs = list(head.legs), list(tail.legs)
-    by_firm, (head_firm, tail_firm) = legs_by_firm(head.row, legs), firms_of(head.row)
-    for at, tail_at in numbers.items():
-        ours, theirs = legs[at], tail_legs[tail_at]
-        deliverer = theirs.giver if by_firm[at].giver == tail_firm else ours.giver
-        receiver = theirs.taker if by_firm[at].taker == tail_firm else ours.taker
-        legs[at] = replace(ours, giver=deliverer, taker=receiver)
+    head_legs, tail_legs = list(head.legs), list(tail.legs)
+    by_firm = legs_by_firm(head.row, head.legs)
+    _, tail_firm = firms_of(head.row)
+    for head_at, tail_at in numbers.items():
+        ours, theirs = head_legs[head_at], tail_legs[tail_at]
+        deliverer = theirs.giver if by_firm[head_at].giver == tail_firm else ours.giver
+        receiver = theirs.taker if by_firm[head_at].taker == tail_firm else ours.taker
+        head_legs[head_at] = replace(ours, giver=deliverer, taker=receiver)
         tail_legs[tail_at] = replace(theirs, giver=deliverer, taker=receiver)
-        if ours.is_charge:
-            continue
-        # The index compares the clients of all sides but those that waited under rules version 8.
-        named = ({ours.giver, theirs.giver} - {deliverer}) | ({ours.taker, theirs.taker} - {receiver})
-        if named - {head_firm, tail_firm}:
-            raise Refused(Reason.NOT_MATCHED, "the sides name different accounts")
-        for firm in {ours.giver, theirs.giver} - {deliverer}:
-            require_same_limit(books, firm, legs[at])
-            if not customer_of(books, deliverer):  # The other firm cannot know a customer, who is no member.
-                require_same_membership(books, head.row.calendar, firm, deliverer)
-    head_row = restate(books, head.id, head.row, tail.sender, legs)
-    return head_row, restate(books, tail.id, tail.row, head.sender, tail_legs)
+        if not ours.is_charge:
+            _validate_choice(books, head.row, (ours, theirs), head_legs[head_at])
+    head_row = restate(books, head.id, head.row, tail.sender, head_legs)
+    tail_row = restate(books, tail.id, tail.row, head.sender, tail_legs)
+    return head_row, tail_row
+
+
+def _validate_choice(books: Books, head: InstructionRow, stated: tuple[LegRow, LegRow], chosen: LegRow) -> None:
+    """Refuse a leg's chosen accounts, unless each one that they replace is a firm's main account.
+
+    A chosen deliverer must also have the limit and the membership that the other side expected of that main account.
+    """
+    replaced_deliverers = {leg.giver for leg in stated} - {chosen.giver}
+    replaced_receivers = {leg.taker for leg in stated} - {chosen.taker}
+    replaced_clients = (replaced_deliverers | replaced_receivers) - set(firms_of(head))
+    if replaced_clients:  # The index compares the clients of all sides but those that waited under rules version 8.
+        raise Refused(Reason.NOT_MATCHED, "the sides name different accounts")
+    for firm in replaced_deliverers:
+        require_same_limit(books, firm, chosen)
+        if not customer_of(books, chosen.giver):  # The other firm cannot know a customer, who is no member.
+            require_same_membership(books, head.calendar, firm, chosen.giver)
 
 
 def _late_sender(books: Books, new: InstructionRow, waiting: InstructionRow) -> bytes:

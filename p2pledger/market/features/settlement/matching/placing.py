@@ -30,12 +30,10 @@ from p2pledger.market.features.settlement.matching.decision import Answer, Decis
 from p2pledger.market.features.settlement.matching.linking import link_side, put_conflicting
 from p2pledger.market.features.settlement.matching.pairing import pair
 from p2pledger.market.features.settlement.rows import (
-    BEING_REGISTERED,
-    LINK_REFUSED,
-    MATCH_REFUSED,
     AffirmationRow,
     InstructionRow,
     IsoReason,
+    Situation,
     TradeId,
     affirmation_key,
     participants_of,
@@ -60,11 +58,10 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 )
 from p2pledger.market.features.settlement.unusual import note_side
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.market.rule import BlockContext, Refused, truncate_rule_name
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import IN_DOUBT
 
 MAX_BARRED: Final = 4
 """The limit on the counterparts of one instruction that are set aside, because they cannot trade or are in doubt."""
@@ -96,7 +93,8 @@ def place_instruction(
     if key is None:
         _pair_or_wait(books, block, side, last)
         return
-    if waits_for_registration(books, block, side, key):
+    if is_being_rekeyed(books, key):
+        wait_for_registration(books, block, side)
         return
     decision = decide_side(books, block, side, key)
     if decision.answer is not Answer.NEW:
@@ -105,9 +103,15 @@ def place_instruction(
         _wait_for_report(books, key, side)
     else:
         counterpart = _pair_or_wait(books, block, side, last)
-        # One half of a pair stands for both.
-        if key.reference and not (counterpart and books.row(KeyedInstruction, key.row_key(SIDE, counterpart))):
-            list_side(books, key, side.id)
+        if key.reference:
+            _list_for_later_report(books, key, side, counterpart)
+
+
+def _list_for_later_report(books: Books, key: TradeKey, side: TradeRecord, counterpart: TradeId | None) -> None:
+    """List a side under its common reference, unless its counterpart is listed there: one half leads to the pair."""
+    is_pair_listed = counterpart and books.row(KeyedInstruction, key.row_key(SIDE, counterpart))
+    if not is_pair_listed:
+        list_side(books, key, side.id)
 
 
 def _wait_for_report(books: Books, key: TradeKey, side: TradeRecord) -> None:
@@ -122,9 +126,15 @@ def _wait_for_report(books: Books, key: TradeKey, side: TradeRecord) -> None:
 def _attach_to_trade(
     books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision, *, is_new: bool
 ) -> None:
-    """Link a side to the trade that it has found, or write it as conflicting.
+    """Act on the decision about a side that has found a trade, and write the side's row.
 
-    If that is refused, a new side is refused too, unless only a limit lacks room. Any other side stays as a conflict.
+        in doubt      it waits for its firm's answer
+        counterpart   it is linked
+        conflict      it passes its holds to the trade, and waits for a correction
+        repeat        it is refused
+
+    A link or a hold can be refused too. A refusal reaches the sender only if the side is new, and the cause is not a
+    full limit. Otherwise the side waits as a conflict.
     """
     assert decision.answer is not Answer.NEW, "the side has found no trade"
     if decision.is_in_doubt:
@@ -132,20 +142,27 @@ def _attach_to_trade(
         return
     mark = books.savepoint()
     try:
-        if decision.answer is Answer.REPEAT:
-            raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
-        if decision.link:
-            link_side(books, block, key, side, decision.trade, decision.link)
-            return
-        pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
+        _link_or_pass_holds(books, block, key, side, decision)
     except Refused as refusal:
         lacks_room = refusal.reason is Reason.OVER_LIMIT
         if is_new and not lacks_room:
             raise
         books.roll_back_to(mark)
         _put_unlinked(books, block, key, side, decision.trade, retries=lacks_room)
-    else:
+        return
+    if decision.link is None:
         put_conflicting(books, key, side.id, side.row, decision.trade)
+
+
+def _link_or_pass_holds(
+    books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, decision: Decision
+) -> None:
+    if decision.answer is Answer.REPEAT:
+        raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
+    if decision.link is None:
+        pass_holds(books, block, side.id, side.sender, decision.trade, is_conflicting=True)
+    else:
+        link_side(books, block, key, side, decision.trade, decision.link)
 
 
 def _put_unlinked(
@@ -156,11 +173,11 @@ def _put_unlinked(
         pass_holds(books, block, side.id, side.sender, trade, is_conflicting=True)
     if retries:
         retry_later(books, block, side)
-    put_conflicting(books, key, side.id, replace(side.row, rule=LINK_REFUSED), trade)
+    put_conflicting(books, key, side.id, side.row.with_situation(Situation.LINK_REFUSED), trade)
 
 
 def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: TradeId) -> None:
-    put_conflicting(books, key, side.id, replace(side.row, rule=IN_DOUBT), trade)
+    put_conflicting(books, key, side.id, side.row.with_situation(Situation.IN_DOUBT), trade)
     list_side_by_terms(books, key, side.id, side.row)
 
 
@@ -174,9 +191,9 @@ def _pair_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: by
             return other.id
         # Both wait, and show the obstacle.
         block.effort.note(SlowPath.PAIRING_REFUSED)
-        row = replace(row, rule=truncate_rule_name(MATCH_REFUSED + obstacle))
+        row = row.with_situation(Situation.MATCH_REFUSED, obstacle)
         match_index.add(books, other.id, statement_of(books, other.id, other.row, with_accounts=True))
-        put_instruction(books, other.id, replace(other.row, rule=row.rule))
+        put_instruction(books, other.id, other.row.with_situation(Situation.MATCH_REFUSED, obstacle))
         retry_later(books, block, side)
     match_index.add(books, side.id, statement)
     wait_for_counterpart(books, block, side.id, row, match_index.nearest(books, statement, ends_at_large=True))
@@ -184,7 +201,10 @@ def _pair_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: by
 
 
 def _try_to_pair(books: Books, block: BlockContext, side: TradeRecord, other: TradeRecord, last: bytes) -> str | None:
-    """Pair two instructions. If one of ``_OBSTACLES`` stops a side, write nothing and return the refusal's rule."""
+    """Pair two instructions, and return None.
+
+    If one of ``_OBSTACLES`` stops a side, write nothing and return the name of that rule. Any other refusal is raised.
+    """
     mark = books.savepoint()
     try:
         pair(books, block, side, other, last)
@@ -245,10 +265,15 @@ def offer_trade(books: Books, block: BlockContext, identifier: bytes, trade: byt
         return
     if (key := subject_of(books, identifier, row)) is None:
         return
-    decision = decide_side(books, block, record_of(books, identifier, row), key, trade)
-    if decision.answer is not Answer.NEW and not decision.is_in_doubt:
-        row = withdraw(books, block, identifier, row if row.is_unmatched else reopen(books, block, identifier, row))
-        _attach_to_trade(books, block, key, record_of(books, identifier, row), decision, is_new=False)
+    side = TradeId(identifier)  # It has not matched, so it follows no other instruction.
+    decision = decide_side(books, block, record_of(books, side, row), key, trade)
+    if decision.answer is Answer.NEW or decision.is_in_doubt:
+        return
+
+    if not row.is_unmatched:  # It was rejected.
+        row = reopen(books, block, side, row)
+    row = withdraw(books, block, side, row)
+    _attach_to_trade(books, block, key, record_of(books, side, row), decision, is_new=False)
 
 
 def with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
@@ -272,24 +297,24 @@ def is_being_rekeyed(books: Books, key: TradeKey) -> bool:
     return any(books.has_rows(Rekeying, Rekeying.prefix(holder_of(books, firm))) for firm in key.firms)
 
 
-def waits_for_registration(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
-    """Let an instruction wait while its firms' trades get new keys (``rekeying.py``). Return whether it does."""
-    if not is_being_rekeyed(books, key):
-        return False
+def wait_for_registration(books: Books, block: BlockContext, record: TradeRecord) -> None:
+    """Have an instruction placed again in the next block. Its firms' trades are getting new keys (``rekeying.py``)."""
     block.effort.note(SlowPath.REGISTRATION)
-    put_instruction(books, record.id, replace(record.row, reason=IsoReason.NARR, rule=BEING_REGISTERED))
+    row = record.row.with_situation(Situation.BEING_REGISTERED)
+    put_instruction(books, record.id, replace(row, reason=IsoReason.NARR))
     schedule(books, block.time_ms + 1, DueKind.PLACE_AGAIN, record.id)
-    return True
 
 
 def retry_later(books: Books, block: BlockContext, record: TradeRecord) -> None:
-    """Have an instruction placed again: the longer it has waited, the later, but in time for each day's settlement.
-
-    The time is a multiple of the period, so that repeated requests give one task.
-    """
-    now_ms, calendar = block.time_ms, require_calendar(books, record.row.calendar)
-    age_ms, day = now_ms - record.row.entry.time_ms, calendar.day_of(now_ms)
+    """Have an instruction placed again: after a period that grows with its age, or in time for today's settlement."""
+    now_ms = block.time_ms
+    age_ms = now_ms - record.row.entry.time_ms
     period_ms = max((each for each in _RETRY_PERIODS_MS if each <= age_ms), default=_RETRY_PERIODS_MS[0])
-    last_chances = (each - _RETRY_LEAD_MS for each in (calendar.settlement_ms(day), calendar.cut_off_ms(day)))
-    due_ms = min(each for each in ((now_ms // period_ms + 1) * period_ms, *last_chances) if each > now_ms)
+    period_end_ms = (now_ms // period_ms + 1) * period_ms  # A multiple, so that repeated requests give one task.
+
+    calendar = require_calendar(books, record.row.calendar)
+    today = calendar.day_of(now_ms)
+    before_settlement_ms = calendar.settlement_ms(today) - _RETRY_LEAD_MS
+    before_cut_off_ms = calendar.cut_off_ms(today) - _RETRY_LEAD_MS
+    due_ms = min(each for each in (period_end_ms, before_settlement_ms, before_cut_off_ms) if each > now_ms)
     schedule(books, due_ms, DueKind.PLACE_AGAIN, record.id)

@@ -36,7 +36,12 @@ from p2pledger.market.features.settlement.matching.decision import (
 )
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, forget_held_reports
 from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, with_affirmation
-from p2pledger.market.features.settlement.matching.placing import offer_trade, retry_later, waits_for_registration
+from p2pledger.market.features.settlement.matching.placing import (
+    is_being_rekeyed,
+    offer_trade,
+    retry_later,
+    wait_for_registration,
+)
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
@@ -48,7 +53,9 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    Situation,
     TradeId,
+    accounts_in,
     affirmation_key,
     leg_key,
     legs_of,
@@ -84,28 +91,36 @@ from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import BOOKED_BY_FIRMS, IN_DOUBT
 from p2pledger.primitives.text.dates import DAY_MS
 
 
 def place_report(
     books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool = False
 ) -> None:
-    """Place a venue's complete instruction. With ``is_separate``, a firm has said that it repeats no other trade."""
+    """Act on the decision about a venue's complete instruction, and write its row.
+
+    repeat        it is rejected
+    counterpart   it takes the place of the firms' trade, or else is linked to it
+    conflict      it waits in doubt, unless a firm has said that it ``is_separate``
+    new           it becomes a trade, and is offered to the sides that wait for it
+    """
     report = record_of(books, identifier, row)
-    if (key := subject_of(books, identifier, row)) is None:
+    if (key := subject_of(books, identifier, row)) is None:  # No side can state it.
         accept_report(books, block, identifier, row)
         return
-    if waits_for_registration(books, block, report, key):
+    if is_being_rekeyed(books, key):
+        wait_for_registration(books, block, report)
         return
+
     named = sides_with(books, block, key, SIDE) if key.reference else []
+    has_unread_sides = len(named) == MAX_CANDIDATES  # The firms' trade may be among those.
     sides = [*named, *sides_awaiting(books, block, report, key)]
     decision = decide_report(books, block, report, key, sides)
     trade = load_trade(books, decision.trade) if decision.trade else None
-    if decision.answer is Answer.REPEAT or len(named) == MAX_CANDIDATES:  # A pair may be among the others.
+    if decision.answer is Answer.REPEAT or has_unread_sides:
         _reject(books, block, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
     elif decision.answer is Answer.COUNTERPART and trade:
-        if not _takes_over(books, block, key, report, trade):
+        if not _try_to_take_over(books, block, key, report, trade):
             _link_report(books, block, key, report, trade)
     elif decision.answer is Answer.CONFLICT and not is_separate:
         _hold_back(books, block, key, report, decision.trade)
@@ -120,45 +135,54 @@ def _make_trade(books: Books, block: BlockContext, report: TradeRecord) -> None:
     accept_report(books, block, report.id, row)
 
 
-def _takes_over(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> bool:
-    """Make a report the trade, and link the sides of the firms' pair to it.
+def _try_to_take_over(
+    books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord
+) -> bool:
+    """Make a report the trade in place of the firms' pair, as if it had come first. Return whether that succeeded.
 
-    Return False, with nothing changed, if the pair has a history, if neither firm has authorised the venue, or if the
+    It fails, with nothing changed, if the pair has a history, if neither firm has authorised the venue, or if the
     report would not bind both firms.
     """
     if _has_history(books, key, trade):
         return False
-    row, mark = trade.row, books.savepoint()
+    mark = books.savepoint()
     with suppress(Refused):
-        unlist(books, trade.id, row)
-        forget_held_reports(books, trade.id)
-        free_credit(books, trade.id, row)
-        halves = [_detach(books, half) for half in (trade.id, row.pair)]
+        halves = _dissolve_pair(books, trade)
         _make_trade(books, block, report)
-        if any(
-            affirmation.affirmed and key.bit_of(books, each) for each, affirmation in participants_of(books, report.id)
-        ):
-            # A half that states the other firm's charge links only after the other half has added it.
-            for half in [each for each in halves if not _links_half(books, block, key, each, report.id)]:
-                _links_half(books, block, key, half, report.id)
-        made = _with_affirmations(books, block, trade, report.id, legs_of(books, report.id))
-        if made.is_agreed and len(made.followers) == len(halves):
-            put_instruction(books, report.id, made)
-            for account in sorted({end for leg in trade.legs for end in (leg.giver, leg.taker)}):
-                pass_consent(books, trade.id, row, account, report.id, account)
+        if _is_affirmed_by_a_firm(books, key, report.id):
+            _link_halves(books, block, key, halves, report.id)
+        row = _with_affirmations(books, block, trade, report.id, legs_of(books, report.id))
+        if row.is_agreed and len(row.followers) == len(halves):
+            put_instruction(books, report.id, row)
+            for account in sorted(set(accounts_in(trade.legs))):
+                pass_consent(books, trade.id, trade.row, account, report.id, account)
             return True
     books.roll_back_to(mark)
     return False
 
 
 def _has_history(books: Books, key: TradeKey, trade: TradeRecord) -> bool:
-    """Return whether anything has happened to the firms' trade since its two sides matched."""
+    """Return whether the firms' trade is anything but a pair of sides to which nothing has happened since its match."""
     row = trade.row
-    is_waiting = row.is_open and row.due_kind == DueKind.SETTLE and not (row.is_locked or row.transformed_ms)
-    if not (is_waiting and row.pair and len(trade.sides) == 2) or row.links or row.holds or row.cancels:
+    is_plain_pair = row.pair and len(trade.sides) == 2 and not row.links
+    awaits_first_attempt = row.is_open and row.due_kind == DueKind.SETTLE
+    has_changed = row.is_locked or row.transformed_ms or row.holds or row.cancels
+    if not is_plain_pair or not awaits_first_attempt or has_changed:
         return True
-    has_rows = books.row(Pieces, Pieces.key(trade.id)) or any(books.rows(Penalty, Penalty.prefix(trade.id)))
-    return bool(has_rows or queued_trade(books, trade.id)) or _replaces_allocation(books, key, trade.id)
+    return (
+        books.row(Pieces, Pieces.key(trade.id)) is not None
+        or any(books.rows(Penalty, Penalty.prefix(trade.id)))
+        or queued_trade(books, trade.id) is not None
+        or _replaces_allocation(books, key, trade.id)
+    )
+
+
+def _dissolve_pair(books: Books, trade: TradeRecord) -> list[TradeRecord]:
+    """Undo the match of the firms' trade, and return its two halves."""
+    unlist(books, trade.id, trade.row)
+    forget_held_reports(books, trade.id)
+    free_credit(books, trade.id, trade.row)
+    return [_detach(books, half) for half in (trade.id, trade.row.pair)]
 
 
 def _detach(books: Books, half: bytes) -> TradeRecord:
@@ -176,14 +200,32 @@ def _detach(books: Books, half: bytes) -> TradeRecord:
     return record_of(books, half, row)
 
 
-def _links_half(books: Books, block: BlockContext, key: TradeKey, half: TradeRecord, report: TradeId) -> bool:
-    """Link a detached half to a report if it states that, and keep the digest of what its firm first sent."""
+def _is_affirmed_by_a_firm(books: Books, key: TradeKey, report: TradeId) -> bool:
+    participants = participants_of(books, report)
+    return any(affirmation.affirmed and key.bit_of(books, account) for account, affirmation in participants)
+
+
+def _link_halves(
+    books: Books, block: BlockContext, key: TradeKey, halves: Sequence[TradeRecord], report: TradeId
+) -> None:
+    """Link the halves of a dissolved pair to a report, as far as they state its terms."""
+    unlinked = []
+    for half in halves:
+        if not _try_to_link(books, block, key, half, report):
+            unlinked.append(half)
+    for half in unlinked:  # A half that states the other firm's charge links only after the other half has added it.
+        _try_to_link(books, block, key, half, report)
+
+
+def _try_to_link(books: Books, block: BlockContext, key: TradeKey, half: TradeRecord, report: TradeId) -> bool:
+    """Link one half to a report if it states the report's terms. Return whether it does."""
     if (link := decide_side(books, block, half, key, report).link) is None:
         return False
     link_side(books, block, key, half, report, link)
-    if first := half.row.stated_digest:
+    if first_digest := half.row.stated_digest:  # Its pair had changed its legs already. Keep what its firm first sent.
         row = require_instruction(books, half.id)
-        books.put(InstructionRow, half.id, replace(row, stated_digest=b"" if first == row.legs_digest else first))
+        stated_digest = b"" if first_digest == row.legs_digest else first_digest
+        books.put(InstructionRow, half.id, replace(row, stated_digest=stated_digest))
     return True
 
 
@@ -229,7 +271,8 @@ def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRe
     if books.row(InstructionRow, trade):
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
         books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
-    put_instruction(books, report.id, replace(report.row, conflict=trade, reason=IsoReason.NMAT, rule=IN_DOUBT))
+    row = report.row.with_situation(Situation.IN_DOUBT)
+    put_instruction(books, report.id, replace(row, conflict=trade, reason=IsoReason.NMAT))
     retry_later(books, block, report)
 
 
@@ -248,16 +291,24 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
     if rule := _bar_to_charges(books, block, report, present, charges):
         _reject(books, block, report, rule)
         return
+
+    # No later report may find the trade. Its listing has the report's terms or, after a doubt, other terms.
     listing = unlist_by_terms(books, terms_key(books, key, report.row, report.legs), trade.id, UNREPORTED)
     agreed = first_legs(books, trade, listing)
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
-    affirmed = _with_affirmations(books, block, report, trade.id, agreed)
-    row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
-    books.put(InstructionRow, report.id, replace(row, pair=trade.id, is_principal=False))
-    put_instruction(books, trade.id, replace(affirmed, venue=report.sender, links=trade.row.links + report.id))
+
+    trade_row = _with_affirmations(books, block, report, trade.id, agreed)
+    report_row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
+    books.put(InstructionRow, report.id, replace(report_row, pair=trade.id, is_principal=False))
+    put_instruction(books, trade.id, replace(trade_row, venue=report.sender, links=trade.row.links + report.id))
     add_charges(books, block, trade.id, charges)
-    for identifier in allocations_of(books, trade.id):
-        put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=report.sender))
+    _pass_venue_to_allocations(books, block, key, trade.id, report.sender)
+
+
+def _pass_venue_to_allocations(books: Books, block: BlockContext, key: TradeKey, trade: TradeId, venue: bytes) -> None:
+    """Give a trade's allocations its venue, and offer them to the sides that wait for that venue."""
+    for identifier in allocations_of(books, trade):
+        put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=venue))
         piece = record_of(books, identifier, require_instruction(books, identifier))
         for side in sides_awaiting(books, block, piece, key):
             offer_trade(books, block, side, identifier)
@@ -266,18 +317,29 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
 def _with_affirmations(
     books: Books, block: BlockContext, source: TradeRecord, trade: bytes, agreed: Sequence[LegRow]
 ) -> InstructionRow:
-    """Affirm an open trade for each account that has agreed in ``source`` to deliver and receive the same.
+    """Copy the affirmations of ``source``, a report or a pair, to the open trade that stands for it from now on.
 
+    An affirmation counts only if the trade's ``agreed`` legs take no more from its account, and give it no less.
     Return the trade's row, unwritten.
     """
-    row, venue = require_instruction(books, trade), source.row.place_of_trade
-    wanted, stated = (label_charges(books, legs, venue or row.place_of_trade) for legs in (agreed, source.legs))
-    for account, affirmation in list(participants_of(books, source.id)) if row.is_open else ():
-        receipts = Counter(leg for leg in principal_legs(stated) if leg.taker == account)
-        if affirmation.affirmed and states_all_deliveries(wanted, account, stated) and receipts <= Counter(wanted):
-            if books.row(AffirmationRow, affirmation_key(trade, account)):
-                row = with_affirmation(books, block, trade, row, account)
+    row = require_instruction(books, trade)
+    venue = source.row.place_of_trade or row.place_of_trade
+    wanted = label_charges(books, agreed, venue)
+    stated = label_charges(books, source.legs, venue)
+    if not row.is_open:
+        return row
+    for account, affirmation in list(participants_of(books, source.id)):
+        if not affirmation.affirmed or not _has_same_share(account, wanted, stated):
+            continue
+        if books.row(AffirmationRow, affirmation_key(trade, account)) is not None:
+            row = with_affirmation(books, block, trade, row, account)
     return row
+
+
+def _has_same_share(account: bytes, wanted: Sequence[LegRow], stated: Sequence[LegRow]) -> bool:
+    """Return whether an account has stated all of its deliveries in a trade, and gets all that it has stated."""
+    receipts = Counter(leg for leg in principal_legs(stated) if leg.taker == account)
+    return states_all_deliveries(wanted, account, stated) and receipts <= Counter(wanted)
 
 
 def _bar_to_charges(
@@ -333,7 +395,9 @@ def place_allocations(books: Books, block: BlockContext, block_trade: bytes, all
             unlist(books, trade.id, trade.row)
             for side in (trade.id, *trade.row.followers):  # Only a report with its reference still finds it.
                 books.put(KeyedInstruction, key.row_key(SIDE, side), KeyedInstruction(replaces_allocation=True))
-            terminate(books, block, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, BOOKED_BY_FIRMS)
+            terminate(
+                books, block, identifier, piece.row, Processing.CANCELLED, IsoReason.CANI, Situation.BOOKED_BY_FIRMS
+            )
             replacements[identifier] = trade.id
             continue
         if decision.answer is not Answer.NEW and any(_has_matched(books, side) for side in named):

@@ -68,31 +68,53 @@ def settle_due(
         return 1
     if is_postponed(books, block, identifier, stored):
         return 1
+
     row = moved_on(books, with_redemptions(books, block, identifier, stored))
     if (refusal := attempt(books, block, identifier, row)) is None:
         return row.leg_count
-    if row is stored and defer_refused(books, block, identifier, row, refusal.reason, unfunded_leg_of(refusal)):
+    is_unchanged = row is stored
+    if is_unchanged and defer_refused(books, block, identifier, row, refusal.reason, unfunded_leg_of(refusal)):
         return 1  # It gives way in a flood of fails, and is tried again soon.
+    return _retry_or_fail(books, block, identifier, row, refusal, record, attempt)
 
+
+def _retry_or_fail(
+    books: Books,
+    block: BlockContext,
+    identifier: TradeId,
+    row: InstructionRow,
+    refusal: Refused,
+    record: RecordFailure,
+    attempt: Attempt,
+) -> int:
+    """Take steps 2 to 4 after a refused attempt. Return the cost of the whole task."""
     # Delays are noted only after a failure, because the core settles without noting them.
     note_delay(books, block, row.calendar, row.due_ms)
+
+    # Step 2, if a delay has carried the task past the cut-off or the trade's expiry.
     if not row.is_locked:
         block = as_of_cut_off(books, block, row.calendar, row.due_ms)
-    later = _with_lost_time(books, block, row)
-    has_more_time = row.expires_ms < block.time_ms <= later.expires_ms
+    extended_row = _with_lost_time(books, block, row)
+    has_more_time = row.expires_ms < block.time_ms <= extended_row.expires_ms
     if block.cut_off_ms or has_more_time:
-        row = later
-        if (refusal := attempt(books, block, identifier, row)) is None:
+        row = extended_row
+        if (second_refusal := attempt(books, block, identifier, row)) is None:
             return row.leg_count
+        refusal = second_refusal
 
-    cost, rest = row.leg_count, replace(row, due_kind=0, due_ms=0)  # This task has left the queue.
-    if (earlier := _as_of_day_before_closure(books, block, identifier, row)) is not None:
-        if (earlier_refusal := attempt(books, earlier, identifier, row)) is None:
+    # Step 2, if the delay would carry the trade past a reorganisation. A part may then settle as of that time too.
+    cost = row.leg_count
+    rest = replace(row, due_kind=0, due_ms=0)  # This task has left the queue.
+    if (in_time := _as_of_cut_off_before_closure(books, block, identifier, row)) is not None:
+        if (refusal_in_time := attempt(books, in_time, identifier, row)) is None:
             return cost
-        was_only_short = short_leg_of(refusal) is None and short_leg_of(earlier_refusal) is not None
+        was_only_short = short_leg_of(refusal) is None and short_leg_of(refusal_in_time) is not None
         may_settle_part = was_only_short and not row.is_locked and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
-        if may_settle_part and _settle_greatest_part(books, earlier, identifier, rest):
-            cost, rest = 2 * cost, require_instruction(books, identifier)
+        if may_settle_part and _settle_greatest_part(books, in_time, identifier, rest):
+            cost += row.leg_count
+            rest = require_instruction(books, identifier)
+
+    # Steps 3 and 4.
     return cost + fail_after_part(books, block, identifier, rest, refusal, record, attempt)
 
 
@@ -105,7 +127,7 @@ def _with_lost_time(books: Books, block: BlockContext, row: InstructionRow) -> I
     return later
 
 
-def _as_of_day_before_closure(
+def _as_of_cut_off_before_closure(
     books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow
 ) -> BlockContext | None:
     """Return the context of a delayed trade's own cut-off, if the delay would carry the trade past a reorganisation.
@@ -115,7 +137,8 @@ def _as_of_day_before_closure(
     """
     calendar = require_calendar(books, row.calendar)
     cut_off_ms = calendar.cut_off_ms(calendar.day_of(row.due_ms))
-    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < block.as_of_ms:
+    has_missed_cut_off = row.due_ms <= cut_off_ms < block.as_of_ms
+    if not block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not has_missed_cut_off:
         return None
     legs, next_ms = legs_of(books, identifier), calendar.next_settlement_ms(0, block.time_ms)
     assets = [leg.asset for leg in legs]

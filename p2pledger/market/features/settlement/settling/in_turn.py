@@ -56,19 +56,27 @@ type RetryNetted = Callable[[Books, BlockContext, TradeId, InstructionRow, Marke
 
 
 def settle_in_turn(settle: Handler, books: Books, block: BlockContext, reference: bytes) -> int:
-    """Scheduled task: a first attempt or a review. The trade joins the queue instead, if it might overtake another."""
-    row = books.row(InstructionRow, reference)
+    """Scheduled task: makes a trade's first attempt, or its review after a fail. Return the cost.
+
+    The trade joins the queue instead, if it might overtake another. ``settle`` alone handles a netted or ended trade.
+    """
+    identifier = TradeId(reference)
+    row = books.row(InstructionRow, identifier)
     if not block.has(Gate.SETTLEMENT_QUEUE) or row is None or not row.is_open or is_netted(books, row.calendar):
-        return settle(books, block, reference)
-    if defer_in_flood(books, block, reference, row):
+        return settle(books, block, identifier)
+    if defer_in_flood(books, block, identifier, row):
         return 1
-    if _joins_queue(books, block, reference, row):
+    if _join_queue_if_contended(books, block, identifier, row):
         return row.leg_count
-    attempt = partial(_attempt, settle, books, block, reference, row.due_ms)
-    return _unless_overtaking(attempt, books, block, reference, row, row.due_ms)
+    attempt = partial(_attempt, settle, books, block, identifier, row.due_ms)
+    return _attempt_unless_overtaking(attempt, books, block, identifier, row, row.due_ms)
 
 
-def _joins_queue(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _join_queue_if_contended(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Queue a ready trade in an open market, if a waiting trade might settle from the same holding now.
+
+    Return whether it has joined. The queue then decides which of them is first.
+    """
     if row.is_locked or row.holds or not row.is_agreed:
         return False
     contended = [each for each in deliveries_of(legs_of(books, identifier)) if is_contended(books, each, block.time_ms)]
@@ -123,10 +131,10 @@ def retry_queued(
             return 1
         return _attempt(settle, books, block, reference, due_ms)
 
-    return _unless_overtaking(attempt, books, block, reference, row, due_ms, is_retry=True)
+    return _attempt_unless_overtaking(attempt, books, block, reference, row, due_ms, is_retry=True)
 
 
-def _unless_overtaking(
+def _attempt_unless_overtaking(
     attempt: Callable[[], int],
     books: Books,
     block: BlockContext,
@@ -136,29 +144,39 @@ def _unless_overtaking(
     *,
     is_retry: bool = False,
 ) -> int:
-    """Make an attempt, and return its cost. If it may have overtaken stopped or paused trades, undo it and wait."""
-    if not books.scan_stored(Table.FAILS, StoppedTotal.prefix(), None, 1):
+    """Make an attempt, and return its cost. Undo it if it has taken units that an older trade may need.
+
+    Only the attempt shows which units it takes. The older trade was *stopped* by a rule that may have changed since
+    (``queue/stopped.py``), or is *paused* after a part (``queue/pauses.py``). This trade then waits in the queue.
+    """
+    has_stopped_trades = books.scan_stored(Table.FAILS, StoppedTotal.prefix(), None, 1)
+    if not has_stopped_trades:
         _set_recheck(books, identifier, 0)
         return attempt()
-    carried = as_of_cut_off(books, block, row.calendar, due_ms)
-    before_ms, mark = recheck_before_ms(books, carried, identifier), books.savepoint()
+
+    as_of = as_of_cut_off(books, block, row.calendar, due_ms)
+    recheck_ms = recheck_before_ms(books, as_of, identifier)
+    mark = books.savepoint()
     queued = queued_trade(books, identifier) or QueuedTrade()
     _set_recheck(books, identifier, 0)
     cost = attempt()
-    stopped = overtaken_holdings(books, carried, before_ms)
-    paused = overtaken_pauses(books, carried, identifier, row, queued)
-    if not (stopped or paused) or open_day(require_calendar(books, row.calendar), carried.as_of_ms) is None:
+
+    stopped = overtaken_holdings(books, as_of, recheck_ms)
+    pause_ends_ms = overtaken_pauses(books, as_of, identifier, row, queued)
+    holdings = [*stopped, *pause_ends_ms]
+    if not holdings or open_day(require_calendar(books, row.calendar), as_of.as_of_ms) is None:
         return cost
+
     books.roll_back_to(mark)
-    now, holdings = replace(block, time_ms=carried.as_of_ms), [*stopped, *paused]
-    if not is_retry:
+    now = replace(block, time_ms=as_of.as_of_ms)
+    if not is_retry:  # Its own task has run, so it needs a review. A retry has kept its task.
         _wait_in_place_of_task(books, block, identifier, row, holdings, now.time_ms)
-    if paused:
-        clear_entries(books, identifier, max(paused.values()))
-    if paused or is_retry:
+    if pause_ends_ms:  # It is listed anew, for the end of the last pause.
+        clear_entries(books, identifier, max(pause_ends_ms.values()))
+    if pause_ends_ms or is_retry:
         wait_on(books, now, identifier, row, dict.fromkeys(holdings, 0))
-    _set_recheck(books, identifier, before_ms)
-    return cost + requeue_untried(books, now, stopped, before_ms)
+    _set_recheck(books, identifier, recheck_ms)
+    return cost + requeue_untried(books, now, stopped, recheck_ms)
 
 
 def _set_recheck(books: Books, identifier: bytes, time_ms: int) -> None:

@@ -90,29 +90,30 @@ def require_opened(block: BlockContext, calendar: str, settle_from_ms: int) -> N
 def validate_senders(
     books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow]
 ) -> bool:
-    """Check the venue, and the permissions of senders and deliverers. Return whether a guard must see the legs move.
+    """Check the venue, and the permissions of senders and deliverers.
 
     Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
     part. A transformed trade is checked as it was agreed, because its sides have not chosen the outturns.
+
+    Return whether a guard watches one of its accounts or assets, so that a lock must rehearse the delivery. Each guard
+    marks those with a flag, and this function reads them all anyway.
     """
     present = {leg.asset for leg in legs}
     agreed = (block.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and agreed_legs(books, identifier, row)) or legs
-    deliveries: dict[tuple[bytes, bytes], int] = {}
-    totals: dict[bytes, int] = {}
+    totals, deliveries = _sum_amounts(agreed)
     for leg in agreed:
         if leg.asset not in present:  # A reorganisation has replaced it, so no guard will see this leg.
             holders.require_entitled(books, block, leg.asset, leg.giver, leg.taker)
-        deliveries[leg.giver, leg.asset] = deliveries.get((leg.giver, leg.asset), 0) + leg.amount
-        totals[leg.asset] = totals.get(leg.asset, 0) + leg.amount
     senders = (row.by, require_instruction(books, row.pair).by) if row.pair else (row.by,)
     if row.origin is Origin.VENUE and not has_role(books, row.by, Role.VENUE):
         raise Refused(Reason.NOT_PERMITTED, "venues alone instruct as venues")
 
-    flags = 0  # Each guard marks the accounts and assets that it watches with a flag.
+    flags = 0
     for account in dict.fromkeys(accounts_in(legs)):
         flags |= require_account(books, account).flags
     for outturn in sorted(present - totals.keys()):
         flags |= require_asset(books, outturn).flags
+
     for asset, amount in totals.items():
         entry = require_asset(books, asset)
         flags |= entry.flags
@@ -128,3 +129,13 @@ def validate_senders(
     if block.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
         flags &= ~AssetFlag.CLAIMS.value
     return flags != 0
+
+
+def _sum_amounts(legs: Sequence[LegRow]) -> tuple[dict[bytes, int], dict[tuple[bytes, bytes], int]]:
+    """Return the sums of these legs by asset, and by (deliverer, asset), both in the order of the legs."""
+    totals: dict[bytes, int] = {}
+    deliveries: dict[tuple[bytes, bytes], int] = {}
+    for leg in legs:
+        totals[leg.asset] = totals.get(leg.asset, 0) + leg.amount
+        deliveries[leg.giver, leg.asset] = deliveries.get((leg.giver, leg.asset), 0) + leg.amount
+    return totals, deliveries

@@ -3,8 +3,17 @@
     kind | trade date (4) | firms and security (16) | common reference (16) | class (1) | instruction (32)
     kind | trade date (4) | terms but cash (16) | class (1) | highest cash (8) | lowest cash (8) | instruction (32)
 
-A trade's class has a bit for each of the two firms that has no booking on it. A new side reads only the rows with its
-firm's bit, so any number of trades may share a reference or their terms. The constants below name the other classes.
+The first index is *by reference*, and the second *by terms*. An instruction's row in either is its *listing*. The
+listing's *class* says who will look for it. Each of the two firms has a bit, 1 or 2 (``TradeKey.bit_of``).
+
+    class   index       lists                                             for
+    1 to 3  both        a trade, by the bits of the firms yet to book it  a side of such a firm
+    0       reference   a side                                            a venue's later report
+    4       reference   a side that is linked to a venue's trade          an affirmation without an own reference
+    5, 6    terms       a side that awaits its venue, or is in doubt      a venue's later report
+    7       terms       the firms' own trade                              a venue's later report
+
+A new side reads only the trades with its firm's bit, so any number of trades may share a reference or their terms.
 
 A row is deleted when its instruction is cancelled. Otherwise it outlives the instruction, until the duplicate window
 has passed its trade date.
@@ -232,8 +241,8 @@ def _put_listing(books: Books, key: TradeKey, row_key: bytes, legs: Sequence[Leg
             books.put(KeyedAccount, KeyedAccount.key(firm), KeyedAccount())
 
 
-def charge(block: BlockContext, work: int) -> None:
-    """Charge for reading listed instructions, which the core leaves to Python."""
+def add_search_work(block: BlockContext, work: int) -> None:
+    """Count the work of reading listed instructions. Refuse with ``not_permitted`` if the transaction has no room."""
     block.effort.note(SlowPath.LISTED_TRADE)
     if not block.effort.has_room(work):
         raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")

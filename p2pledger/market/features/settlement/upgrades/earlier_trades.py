@@ -13,7 +13,7 @@ from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
     MatchingUpgrade,
     TradeKey,
-    charge,
+    add_search_work,
     find_listing,
     key_of,
     list_side,
@@ -34,7 +34,7 @@ def list_earlier_trades(books: Books, block: BlockContext, key: TradeKey) -> Non
         return
     parts = key_parts(books.state, REFERENCES_FOR_RULES, reference_subject(key.reference), b"")
     for part in islice(parts, MAX_SEARCHED):
-        charge(block, SEARCH_STEP_WORK)
+        add_search_work(block, SEARCH_STEP_WORK)
         for identifier, row in list(islice(books.rows(InstructionRow, part), 2)):
             if row.entry.height >= upgrade.height or row.trade_day != key.trade_day:
                 continue
