@@ -16,7 +16,6 @@ from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
 from p2pledger.market.features.settlement.matching.venue_reports import place_allocations
 from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
     IsoReason,
     LegRow,
     Processing,
@@ -35,10 +34,12 @@ from p2pledger.market.features.settlement.trade.parts import (
     SplittableTrade,
     add_piece,
     allocations_of,
+    as_splittable,
     pass_consent,
     require_consent,
-    trade_of,
+    require_few_legs,
 )
+from p2pledger.market.features.settlement.trade.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import reference_of
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import BlockContext, Refused, require_amount, require_asset
@@ -69,39 +70,37 @@ class AllocateBlockRule:
 
     def execute(self, books: Books, operation: AllocateBlock, block: BlockContext) -> None:
         permissions.require(books, block, operation.account, operation.code)
-        identifier, row = principal_of(books, operation.instruction)
-        _require_allocatable(row)
-        trade = trade_of(books, identifier, row, operation.asset)
-        _validate_allocations(books, block, operation, identifier, row, trade)
-        _validate_market(books, block, operation, row, trade)
+        trade = _load_block_trade(books, operation.instruction)
+        whole = as_splittable(books, trade.legs, operation.asset)
+        _validate_shares(books, operation, whole)
+        _validate_consents(books, block, operation, trade, whole)
+        _validate_market(books, block, operation, trade, whole)
 
-        pieces = books.row(Pieces, Pieces.key(identifier)) or Pieces()
-        _add_allocations(books, block, operation, identifier, row, trade, first_number=pieces.parts + 1)
+        pieces = books.row(Pieces, Pieces.key(trade.id)) or Pieces()
+        _add_allocations(books, block, operation, trade, whole, first_number=pieces.parts + 1)
         if block.has(Gate.LABELLED_CHARGES):
             pieces = replace(pieces, allocated_by=operation.account, shares=operation.allocations)
-        books.put(Pieces, Pieces.key(identifier), replace(pieces, allocations=len(operation.allocations)))
-        terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANI, Situation.ALLOCATED)
+        books.put(Pieces, Pieces.key(trade.id), replace(pieces, allocations=len(operation.allocations)))
+        terminate(books, block, trade.id, trade.row, Processing.CANCELLED, IsoReason.CANI, Situation.ALLOCATED)
         if block.has(Gate.PLACE_OF_TRADE):
-            place_allocations(books, block, identifier, allocations_of(books, identifier))
+            place_allocations(books, block, trade.id, allocations_of(books, trade.id))
 
 
-def _require_allocatable(row: InstructionRow) -> None:
+def _load_block_trade(books: Books, instruction: bytes) -> TradeRecord:
+    """Return the trade to which an instruction belongs. Refuse unless its status and size allow an allocation."""
+    identifier, row = principal_of(books, instruction)
     require_revocable(row)
     if not row.is_agreed:
         raise Refused(Reason.NOT_MATCHED, f"{row.affirmed} of {row.participants} have affirmed")
     if row.settlement is Settlement.FAILING or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
         raise Refused(Reason.BAD_PART, "a block is allocated before the ledger tries to settle it")
+    require_few_legs(row)
+    return record_of(books, identifier, row)
 
 
-def _validate_allocations(
-    books: Books,
-    block: BlockContext,
-    operation: AllocateBlock,
-    block_trade: bytes,
-    row: InstructionRow,
-    trade: SplittableTrade,
-) -> None:
-    account, delivery = operation.account, trade.delivery
+def _validate_shares(books: Books, operation: AllocateBlock, whole: SplittableTrade) -> None:
+    """Refuse unless the allocations share out one side's whole delivery, and none would trade with itself."""
+    account, delivery = operation.account, whole.delivery
     if account not in (delivery.giver, delivery.taker):
         raise Refused(Reason.NOT_A_PARTICIPANT, "the buyer or the seller allocates a block")
     quantities = [each.quantity for each in operation.allocations]
@@ -109,38 +108,49 @@ def _validate_allocations(
     if sum(quantities) != delivery.amount:
         wanted = amount_text(delivery.amount, require_asset(books, delivery.asset).decimals)
         raise Refused(Reason.BAD_PART, f"allocations must add up to {wanted}")
-    for leg in (each for each in trade.legs if account in (each.giver, each.taker)):
+    for leg in (each for each in whole.legs if account in (each.giver, each.taker)):
         other = leg.taker if leg.giver == account else leg.giver
         for heir in (each.account for each in operation.allocations):
             # A customer may pay a commission to its own broker.
             if heir == other or (not leg.is_charge and same_party(books, heir, other)):
                 raise Refused(Reason.SELF_TRADE)
-    if row.by not in operation.agreed_by and any(
-        deliverer == account for deliverer, _ in committed_to(books, block_trade, row)
-    ):
-        raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
-    silent = [side for side in trade.sides if side != account and side not in operation.agreed_by]
+
+
+def _validate_consents(
+    books: Books, block: BlockContext, operation: AllocateBlock, trade: TradeRecord, whole: SplittableTrade
+) -> None:
+    """Refuse unless the venue and the other sides have signed where they must, and have otherwise allowed parts."""
+    account, heirs = operation.account, [each.account for each in operation.allocations]
+    if trade.sender not in operation.agreed_by:
+        if any(deliverer == account for deliverer, _ in committed_to(books, trade.id, trade.row)):
+            raise Refused(Reason.BAD_PART, "the venue signs an allocation that frees committed units")
+
+    silent = [side for side in whole.sides if side != account and side not in operation.agreed_by]
     party_of = holder_of if block.has(Gate.FIRMS_ARE_RESPONSIBLE) else side_of
-    if silent and any(party_of(books, each.account) != party_of(books, account) for each in operation.allocations):
+    if silent and any(party_of(books, heir) != party_of(books, account) for heir in heirs):
         raise Refused(Reason.BAD_PART, "the other side signs an allocation to another party")
-    market = market_of(books, row.calendar)
-    members = {side: member_of(books, market, side) for side in trade.sides} if market else {}
+
+    market = market_of(books, trade.row.calendar)
+    members = {side: member_of(books, market, side) for side in whole.sides} if market else {}
     if any(each and each.is_in_default for each in members.values()):
         raise Refused(Reason.BAD_PART, "a side is in default")
-    if silent and members.get(account) and any(each.account != account for each in operation.allocations):
+    if silent and members.get(account) and any(heir != account for heir in heirs):
         raise Refused(Reason.BAD_PART, "the other side signs an allocation away from a member's cover")
-    require_consent(books, block_trade, row, silent, delivery.asset, min(quantities))
+
+    smallest = min(each.quantity for each in operation.allocations)
+    require_consent(books, trade.id, trade.row, silent, whole.delivery.asset, smallest)
 
 
 def _validate_market(
-    books: Books, block: BlockContext, operation: AllocateBlock, row: InstructionRow, trade: SplittableTrade
+    books: Books, block: BlockContext, operation: AllocateBlock, trade: TradeRecord, whole: SplittableTrade
 ) -> None:
-    if (market := market_of(books, row.calendar)) is None:
+    if (market := market_of(books, trade.row.calendar)) is None:
         return
-    accounts = [*trade.sides, *[each.account for each in operation.allocations]]
+    accounts = [*whole.sides, *[each.account for each in operation.allocations]]
     if block.has(Gate.NO_TRADES_AFTER_DEFAULT) and any(has_defaulted(books, market, each) for each in accounts):
         raise Refused(Reason.BAD_PART, "a side is in default")
-    if block.has(Gate.GUARANTEE_WITHIN_CAP) and row.by == market.central_counterparty and row.by in trade.sides:
+    is_centrals_own = trade.sender == market.central_counterparty and trade.sender in whole.sides
+    if block.has(Gate.GUARANTEE_WITHIN_CAP) and is_centrals_own:
         raise Refused(Reason.BAD_PART, "the central counterparty's trades are not allocated")
 
 
@@ -148,13 +158,13 @@ def _add_allocations(
     books: Books,
     block: BlockContext,
     operation: AllocateBlock,
-    identifier: bytes,
-    row: InstructionRow,
+    trade: TradeRecord,
     rest: SplittableTrade,
     *,
     first_number: int,
 ) -> None:
     """Cut each allocation from the rest of a block trade. It inherits its share of the limits, and the consents."""
+    identifier, row = trade.id, trade.row
     reason = waiting_reason(require_calendar(books, row.calendar), row, block.time_ms)
     reference = reference_of(books, row) if block.has(Gate.PLACE_OF_TRADE) else ""
     for number, allocation in enumerate(operation.allocations, first_number):

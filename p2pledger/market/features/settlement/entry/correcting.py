@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Final
 
@@ -25,14 +25,15 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    TradeId,
     accounts_in,
     affirmation_key,
     leg_key,
-    legs_of,
     participants_of,
     require_instruction,
     require_open,
 )
+from p2pledger.market.features.settlement.trade.record import TradeRecord, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import unlist
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
@@ -68,37 +69,34 @@ class CorrectInstructionRule:
     def execute(self, books: Books, operation: CorrectInstruction, block: BlockContext) -> None:
         for code in (operation.code, Instruct.code):
             permissions.require(books, block, operation.by, code)
-        identifier = operation.instruction
-        old = require_instruction(books, identifier)
-        _validate_correction(books, operation, old)
+        old = _load_correctable(books, operation)
+        require_unexpelled(books, accounts_in(operation.legs))
 
-        restated = _restate(operation, old)
+        restated = _restate(operation, old.row)
         holders = _holders_after_correction(books, block, old, operation)
-        has_same_terms = block.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old, restated)
-        is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old)
-        was_timely = block.has(Gate.FIRMS_MATCH) and _keeps_trade(books, old, operation)
+        has_same_terms = block.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old.row, restated)
+        is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old.row)
+        was_timely = block.has(Gate.FIRMS_MATCH) and _keeps_trade(old, operation)
 
         # From here on it is entered like a new instruction, whose checks must not find the old one.
-        _remove(books, block, identifier, old)
-        row = begin_instruction(books, block, identifier, validate_terms(books, block, restated))
-        for account in holders:
-            row = with_participant(books, identifier, row, account, affirmed=False)
-            affirmation = AffirmationRow(affirmed=account == old.by, held=True)
-            books.put(AffirmationRow, affirmation_key(identifier, account), affirmation)
+        _remove(books, block, old)
+        row = begin_instruction(books, block, old.id, validate_terms(books, block, restated))
+        row = _with_holds(books, old.id, row, holders)
         row = replace(
             row,
-            entry=old.entry if has_same_terms else NEVER,
-            holds=len(holders),
-            former_digests=old.former_digests or old.legs_digest,
-            first_trade_day=old.first_trade_day or old.trade_day,
+            entry=old.row.entry if has_same_terms else NEVER,
+            former_digests=old.row.former_digests or old.row.legs_digest,
+            first_trade_day=old.row.first_trade_day or old.row.trade_day,
         )
-        take_legs(books, block, identifier, row, operation.legs, self._place, is_changed=is_changed)
-        require_before_cut_off(books, block, identifier, restated)
+        take_legs(books, block, old.id, row, operation.legs, self._place, is_changed=is_changed)
+        require_before_cut_off(books, block, old.id, restated)
         if not was_timely:
-            require_timely(books, block, identifier, restated)
+            require_timely(books, block, old.id, restated)
 
 
-def _validate_correction(books: Books, operation: CorrectInstruction, old: InstructionRow) -> None:
+def _load_correctable(books: Books, operation: CorrectInstruction) -> TradeRecord:
+    """Return the named instruction. Refuse unless it is the sender's own, small, and unmatched or rejected."""
+    old = require_instruction(books, operation.instruction)
     if operation.by != old.by:
         raise Refused(Reason.NOT_A_PARTICIPANT, "only its sender corrects an instruction")
     if old.origin is Origin.VENUE and old.is_unmatched:
@@ -109,7 +107,7 @@ def _validate_correction(books: Books, operation: CorrectInstruction, old: Instr
         raise Refused(Reason.ALREADY_MATCHED)
     if old.processing is Processing.PENDING or old.leg_count > MAX_CORRECTED_LEGS or old.transformed_ms:
         raise Refused(Reason.BAD_LEGS, "it is incomplete, too large or transformed: cancel it")
-    require_unexpelled(books, accounts_in(operation.legs))
+    return record_of(books, TradeId(operation.instruction), old)
 
 
 def _restate(operation: CorrectInstruction, old: InstructionRow) -> Instruct:
@@ -133,17 +131,26 @@ def _restate(operation: CorrectInstruction, old: InstructionRow) -> Instruct:
     )
 
 
-def _remove(books: Books, block: BlockContext, identifier: bytes, old: InstructionRow) -> None:
+def _remove(books: Books, block: BlockContext, old: TradeRecord) -> None:
     """Take an instruction out of all indexes, and delete its participants and legs."""
     if block.has(Gate.FIRMS_MATCH):
-        end_rejection(books, identifier, old)
-        unlist(books, identifier, old)
-        take_back_holds(books, block, identifier, old.conflict)
-    close(books, identifier, old, Processing.CANCELLED, IsoReason.CANI)
-    for account, _ in list(participants_of(books, identifier)):
-        books.put(AffirmationRow, affirmation_key(identifier, account), None)
-    for index in range(old.leg_count):
-        books.put(LegRow, leg_key(identifier, index), None)
+        end_rejection(books, old.id, old.row)
+        unlist(books, old.id, old.row)
+        take_back_holds(books, block, old.id, old.row.conflict)
+    close(books, old.id, old.row, Processing.CANCELLED, IsoReason.CANI)
+    for account, _ in list(participants_of(books, old.id)):
+        books.put(AffirmationRow, affirmation_key(old.id, account), None)
+    for index in range(old.row.leg_count):
+        books.put(LegRow, leg_key(old.id, index), None)
+
+
+def _with_holds(books: Books, identifier: TradeId, row: InstructionRow, holders: Sequence[bytes]) -> InstructionRow:
+    """Put a restated instruction on hold for these accounts again. Return its row, unwritten."""
+    for account in holders:
+        row = with_participant(books, identifier, row, account, affirmed=False)
+        affirmation = AffirmationRow(affirmed=account == row.by, held=True)
+        books.put(AffirmationRow, affirmation_key(identifier, account), affirmation)
+    return replace(row, holds=len(holders))
 
 
 def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bool:
@@ -152,31 +159,32 @@ def _has_same_terms(books: Books, old: InstructionRow, restated: Instruct) -> bo
     return has_same_firm and restated.digest in (old.legs_digest, old.stated_digest)
 
 
-def _keeps_trade(books: Books, old: InstructionRow, operation: CorrectInstruction) -> bool:
+def _keeps_trade(old: TradeRecord, operation: CorrectInstruction) -> bool:
     """Return whether a waiting instruction keeps its counterparty, common reference, trade date and assets."""
-    if not old.is_unmatched or old.conflict:
+    row = old.row
+    if not row.is_unmatched or row.conflict:
         return False
-    old_assets = {leg.asset for leg in legs_of(books, operation.instruction)}
     return (
-        operation.counterparty in (b"", old.counterparty)
-        and (operation.reference, operation.trade_day) == (old.reference, old.trade_day)
-        and {leg.asset for leg in operation.legs} == old_assets
+        operation.counterparty in (b"", row.counterparty)
+        and (operation.reference, operation.trade_day) == (row.reference, row.trade_day)
+        and {leg.asset for leg in operation.legs} == {leg.asset for leg in old.legs}
     )
 
 
 def _holders_after_correction(
-    books: Books, block: BlockContext, old: InstructionRow, operation: CorrectInstruction
+    books: Books, block: BlockContext, old: TradeRecord, operation: CorrectInstruction
 ) -> list[bytes]:
     """Return the accounts whose holds stay. The sender takes over those of its firm's accounts that drop out."""
-    counterparty = operation.counterparty or old.counterparty
-    held = {account for account, affirmation in participants_of(books, operation.instruction) if affirmation.held}
+    old_counterparty = old.row.counterparty
+    counterparty = operation.counterparty or old_counterparty
+    held = {account for account, affirmation in participants_of(books, old.id) if affirmation.held}
     if not held:
         return []
-    holders = held & {old.by, counterparty}
+    holders = held & {old.sender, counterparty}
     if block.has(Gate.FIRMS_MATCH):
         staying = {counterparty, *(leg.giver for leg in operation.legs)}
-        own = holders_of_firm(books, operation.instruction, old.by)
-        holders |= {account if account in staying else old.by for account in own}
-        if old.counterparty in held and holder_of(books, old.counterparty) == holder_of(books, counterparty):
+        own = holders_of_firm(books, old.id, old.sender)
+        holders |= {account if account in staying else old.sender for account in own}
+        if old_counterparty in held and holder_of(books, old_counterparty) == holder_of(books, counterparty):
             holders.add(counterparty)
     return sorted(holders)

@@ -27,6 +27,7 @@ from p2pledger.market.features.settlement.lifecycle.participants import with_par
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Processing,
+    TradeId,
     accounts_in,
     expiry_ms,
     require_instruction,
@@ -68,7 +69,7 @@ class InstructRule:
         yield operation.by
 
     def execute(self, books: Books, operation: Instruct, block: BlockContext) -> None:
-        identifier = operation.id
+        identifier = TradeId(operation.id)
         permissions.require(books, block, operation.by, operation.code)
         require_unexpelled(books, accounts_in(operation.legs))
         _require_unused_identifier(books, block, identifier, operation)
@@ -186,12 +187,17 @@ class AddLegsRule:
 
     def execute(self, books: Books, operation: AddLegs, block: BlockContext) -> None:
         permissions.require(books, block, operation.by, operation.code)
+        # Its record would read all earlier legs again at each step, and there may be thousands.
         row = require_instruction(books, operation.instruction)
-        if operation.by != row.by:
-            raise Refused(Reason.NOT_A_PARTICIPANT)
-        require_open(row)
-        if row.processing is not Processing.PENDING or operation.first != row.legs_there:
-            raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
-        require_unexpelled(books, accounts_in(operation.legs))
+        _validate_next_legs(books, operation, row)
 
-        take_legs(books, block, operation.instruction, row, operation.legs, self._place)
+        take_legs(books, block, TradeId(operation.instruction), row, operation.legs, self._place)
+
+
+def _validate_next_legs(books: Books, operation: AddLegs, row: InstructionRow) -> None:
+    if operation.by != row.by:
+        raise Refused(Reason.NOT_A_PARTICIPANT)
+    require_open(row)
+    if row.processing is not Processing.PENDING or operation.first != row.legs_there:
+        raise Refused(Reason.BAD_LEGS, f"the next leg is {row.legs_there}")
+    require_unexpelled(books, accounts_in(operation.legs))

@@ -13,8 +13,8 @@ from p2pledger.market.features.settlement.rows import principal_of, require_revo
 from p2pledger.market.features.settlement.settling.finality import settle_part
 from p2pledger.market.features.settlement.settling.waking import requeue_all
 from p2pledger.market.features.settlement.timing.real_time import retry_in_real_time
-from p2pledger.market.features.settlement.trade.parts import PartialConsent, trade_of
-from p2pledger.market.features.settlement.trade.record import load_participation
+from p2pledger.market.features.settlement.trade.parts import PartialConsent, as_splittable, require_few_legs, trade_of
+from p2pledger.market.features.settlement.trade.record import TradeRecord, load_participation, record_of
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.market.fails import AllowPartial, SettlePart
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -39,24 +39,37 @@ class AllowPartialRule:
 
     def execute(self, books: Books, operation: AllowPartial, block: BlockContext) -> None:
         permissions.require(books, block, operation.account, operation.code)
+        _validate_security(books, operation)
         scope = operation.asset
-        if scope and require_asset(books, scope).kind is not AssetKind.SECURITY:
-            raise Refused(Reason.BAD_PART, f"{asset_text(scope)} is no security")
-        if operation.least and not scope:
-            raise Refused(Reason.BAD_PART, "a least quantity needs its asset")
         if operation.instruction:
-            scope, row = principal_of(books, operation.instruction)
-            require_revocable(row)
-            if operation.account not in trade_of(books, scope, row, operation.asset).sides:
-                raise Refused(Reason.NOT_A_PARTICIPANT)
-            require_no_conflict(books, scope, row)
-            retry_in_real_time(books, block, scope, row)
-            if require_calendar(books, row.calendar).real_time:
-                requeue(books, block, scope)
+            trade = _load_own_trade(books, operation)
+            scope = trade.id
+            retry_in_real_time(books, block, trade.id, trade.row)
+            if require_calendar(books, trade.row.calendar).real_time:
+                requeue(books, block, trade.id)
         elif operation.on:
             requeue_all(books, block)
         consent = PartialConsent(operation.on, operation.least)
         books.put(PartialConsent, PartialConsent.key(operation.account, scope), consent)
+
+
+def _validate_security(books: Books, operation: AllowPartial) -> None:
+    if operation.asset and require_asset(books, operation.asset).kind is not AssetKind.SECURITY:
+        raise Refused(Reason.BAD_PART, f"{asset_text(operation.asset)} is no security")
+    if operation.least and not operation.asset:
+        raise Refused(Reason.BAD_PART, "a least quantity needs its asset")
+
+
+def _load_own_trade(books: Books, operation: AllowPartial) -> TradeRecord:
+    """Return the named trade. Refuse unless it can still be split, and the account is one of its sides."""
+    identifier, row = principal_of(books, operation.instruction)
+    require_revocable(row)
+    require_few_legs(row)
+    trade = record_of(books, identifier, row)
+    if operation.account not in as_splittable(books, trade.legs, operation.asset).sides:
+        raise Refused(Reason.NOT_A_PARTICIPANT)
+    require_no_conflict(books, trade.id, trade.row)
+    return trade
 
 
 class SettlePartRule:

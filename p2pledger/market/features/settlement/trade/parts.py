@@ -46,6 +46,7 @@ from p2pledger.primitives.schema.schemas import since
 from p2pledger.primitives.text.amounts import amount_text
 
 _MAX_LEGS: Final = 16
+_NOT_SPLITTABLE: Final = f"parts need one delivery and at most {_MAX_LEGS} legs"
 _REFERENCE_BYTES: Final = 35
 
 
@@ -143,10 +144,24 @@ class SplittableTrade:
 
 def trade_of(books: Books, identifier: bytes, row: InstructionRow, asset: bytes = b"") -> SplittableTrade:
     """Return an instruction's legs. Refuse ``bad_part`` if it cannot be split or does not deliver ``asset``."""
-    legs = legs_of(books, identifier) if row.leg_count <= _MAX_LEGS else []
+    require_few_legs(row)
+    return as_splittable(books, legs_of(books, identifier), asset)
+
+
+def require_few_legs(row: InstructionRow) -> None:
+    """Refuse with ``bad_part`` if a trade has too many legs to be split, before they are read."""
+    if row.leg_count > _MAX_LEGS:
+        raise Refused(Reason.BAD_PART, _NOT_SPLITTABLE)
+
+
+def as_splittable(books: Books, legs: Sequence[LegRow], asset: bytes = b"") -> SplittableTrade:
+    """Find the delivery among a trade's legs.
+
+    Refuse with ``bad_part`` unless there is exactly one, or if ``asset`` names another security.
+    """
     found = [at for at, leg in enumerate(legs) if require_asset(books, leg.asset).kind is AssetKind.SECURITY]
     if len(found) != 1:
-        raise Refused(Reason.BAD_PART, f"parts need one delivery and at most {_MAX_LEGS} legs")
+        raise Refused(Reason.BAD_PART, _NOT_SPLITTABLE)
     if asset not in (b"", legs[found[0]].asset):
         raise Refused(Reason.BAD_PART, "the trade delivers another security")
     return SplittableTrade(tuple(legs), found[0])

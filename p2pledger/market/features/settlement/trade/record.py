@@ -3,7 +3,8 @@
     TradeRecord     a trade with its legs and its other instructions, for rules that compare trades
     Participation   a trade's row and one participant's, for rules that change a status
 
-A ``Participation`` has no legs, because a trade may have thousands, and a hold must not cost more for that.
+A ``Participation`` has no legs, because a trade may have thousands, and a hold must not cost more for that. For
+the same reason, a rule that accepts only small trades checks the principal's row first, and then calls ``record_of``.
 
 Both are snapshots, so a later write does not show in them. ``rows.py`` has the rows that they consist of.
 """
