@@ -64,7 +64,7 @@ def requeue_capped_page(books: Books, block: BlockContext, reference: bytes) -> 
             market_of(books, row.calendar),
         )
         if market is not None and has_room(Cycle(books, now, market), trade):
-            enqueue(books, now, entry.instruction, row)
+            enqueue(books, now, TradeId(entry.instruction), row)
         return row.leg_count
 
     return advance_pass(books, block, DueKind.REQUEUE_CAPPED, WaitForRoom, visit)

@@ -79,27 +79,28 @@ _MAX_POSTPONED: Final = 128
 
 def settle_or_net(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: settles or nets a due instruction, as its market requires. A locked one settles gross."""
-    row = books.row(InstructionRow, reference)
+    identifier = TradeId(reference)
+    row = books.row(InstructionRow, identifier)
     market = None if row is None or row.is_locked or not row.is_open else market_of(books, row.calendar)
     if row is None or market is None:
-        return settle_due(books, block, reference, RECORD_FAILURE)
-    if is_postponed(books, block, reference, row):
+        return settle_due(books, block, identifier, RECORD_FAILURE)
+    if is_postponed(books, block, identifier, row):
         return 1
     cycle = Cycle(books, block, market)
     if cycle.is_closing or market.mode is NettingMode.BOTH:
         # The instruction keeps its place in the queue, and the cycle's work runs in that place.
-        schedule(books, row.due_ms, DueKind(row.due_kind), reference)
+        schedule(books, row.due_ms, DueKind(row.due_kind), identifier)
         if not cycle.is_closing:
             begin_closing(cycle, row.due_ms)
         return _advance(cycle)
     if market.mode is NettingMode.CASH:
-        trade = PrincipalTrade(TradeId(reference), moved_on(books, row), legs_of(books, reference))
+        trade = PrincipalTrade(identifier, moved_on(books, row), legs_of(books, identifier))
         cycle.block = as_of_cut_off(books, block, market.name, row.due_ms)
         if close_out(books, block, market, trade) or settle_against_cap(cycle, trade):
             return row.leg_count
         if block.has(Gate.RECORDED_OBSTACLES):
-            return settle_due(books, block, reference, RECORD_FAILURE, partial(attempt_with_credit, market))
-    return settle_due(books, block, reference, RECORD_FAILURE)
+            return settle_due(books, block, identifier, RECORD_FAILURE, partial(attempt_with_credit, market))
+    return settle_due(books, block, identifier, RECORD_FAILURE)
 
 
 def close_cycle(books: Books, block: BlockContext, reference: bytes) -> int:
@@ -352,7 +353,7 @@ def _confirm(cycle: Cycle) -> None:
                 books, attempted, identifier, row, _refusal(cycle, entry, legs), RECORD_FAILURE
             )
             if block.has(Gate.RECORDED_OBSTACLES):
-                _retry_if_funded(books, attempted, identifier, entry.legs[entry.short_leg])
+                _retry_if_funded(books, attempted, TradeId(identifier), entry.legs[entry.short_leg])
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_final(books, settled, identifier, locked, legs)
@@ -363,7 +364,7 @@ def _confirm(cycle: Cycle) -> None:
     cycle.row = replace(cycle.row, cursor=key)
 
 
-def _retry_if_funded(books: Books, block: BlockContext, identifier: bytes, short: LegRow) -> None:
+def _retry_if_funded(books: Books, block: BlockContext, identifier: TradeId, short: LegRow) -> None:
     """Have a removed trade tried gross if the leg that it lacked is covered now. No further credit would wake it."""
     if books.holding(short.asset, short.giver).free >= short.amount:
         requeue(books, replace(block, time_ms=block.as_of_ms), identifier)

@@ -46,7 +46,10 @@ FirmId = NewType("FirmId", bytes)
 """The party that holds an account. Between two accounts of one firm, each account stands for itself."""
 AssetId = NewType("AssetId", bytes)
 TradeId = NewType("TradeId", bytes)
-"""The identifier of a trade's principal instruction, or of an instruction that has not matched."""
+"""The identifier of a trade's principal instruction, or of an instruction that has not matched.
+
+A follower's identifier is not one. ``principal_of`` turns the identifier in an operation into a ``TradeId``.
+"""
 
 RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""

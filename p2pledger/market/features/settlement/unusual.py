@@ -48,6 +48,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     LegRow,
+    TradeId,
     leg_key,
     legs_of,
     require_instruction,
@@ -106,7 +107,7 @@ def note_match(block: BlockContext, calendar: CalendarRow, row: InstructionRow) 
 
 
 def note_affirmation(
-    books: Books, block: BlockContext, operation: Affirm, identifier: bytes, row: InstructionRow, said: AffirmationRow
+    books: Books, block: BlockContext, operation: Affirm, identifier: TradeId, row: InstructionRow, said: AffirmationRow
 ) -> None:
     """Report an affirmation. ``said`` is what its account has said of the instruction so far."""
     if block.effort.is_still_simple:
@@ -125,7 +126,7 @@ def note_bare_affirmation(books: Books, block: BlockContext, row: InstructionRow
     block.effort.has_unusual_input |= _may_be_in_doubt(books, row)
 
 
-def note_settlement(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def note_settlement(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Report a trade that a participant asks to settle."""
     if block.effort.is_still_simple:
         block.effort.has_unusual_input |= (
@@ -221,7 +222,7 @@ def _is_transformed(row: InstructionRow) -> bool:
     return bool(row.transformed_ms)
 
 
-def _is_queued(books: Books, identifier: bytes) -> bool:
+def _is_queued(books: Books, identifier: TradeId) -> bool:
     return queued_trade(books, identifier) is not None
 
 
@@ -262,7 +263,7 @@ def _may_be_in_doubt(books: Books, row: InstructionRow) -> bool:
 # Movements
 
 
-def _has_watched_movements(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+def _has_watched_movements(books: Books, identifier: TradeId, row: InstructionRow) -> bool:
     """Return whether a leg's limits have been passed on, a guard must see it, or it may bring a market claim."""
     legs = legs_of(books, identifier)
     if any(_is_passed_on(books, identifier, index) for index in range(len(legs))):
@@ -270,13 +271,13 @@ def _has_watched_movements(books: Books, identifier: bytes, row: InstructionRow)
     return any(_is_guarded_leg(books, identifier, leg) or _may_bring_claim(books, row, leg.asset) for leg in legs)
 
 
-def _is_passed_on(books: Books, identifier: bytes, index: int) -> bool:
+def _is_passed_on(books: Books, identifier: TradeId, index: int) -> bool:
     """Return whether a cycle or another leg has taken over a leg's limits or commitment."""
     use = books.row(UseRow, UseRow.key(leg_key(identifier, index)))
     return use is not None and bool(use.counted_for or use.drawn)
 
 
-def _is_guarded_leg(books: Books, identifier: bytes, leg: LegRow) -> bool:
+def _is_guarded_leg(books: Books, identifier: TradeId, leg: LegRow) -> bool:
     flags = trading_flags(books, leg.giver, leg.taker)
     if flags & ~RULED_ACCOUNT or asset_flags(books, leg.asset) & ~RULED_ASSET:
         return True

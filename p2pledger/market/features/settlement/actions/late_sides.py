@@ -13,7 +13,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.reorganisations import Change, timed_changes
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.features.settlement.actions.transformation import obstacle, transform
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
@@ -58,7 +58,7 @@ def require_present_units(books: Books, assets: Iterable[bytes], trade_day: int)
 
 
 def with_missed_transformations(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow
 ) -> InstructionRow:
     """Transform a pair or report that is being matched by the reorganisations since its trade date. Return its row."""
     legs, after_ms, done = legs_of(books, identifier), 0, set[bytes]()

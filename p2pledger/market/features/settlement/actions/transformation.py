@@ -27,6 +27,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Matched,
+    TradeId,
     legs_of,
     require_instruction,
 )
@@ -45,7 +46,7 @@ Outturns = Mapping[int, Mapping[bytes, int]]
 """The amount of each asset that replaces a leg, keyed by the leg's number."""
 
 
-def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
+def obstacle(books: Books, identifier: TradeId, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
     """Return why an instruction cannot be transformed, or "" if it can.
 
     ``is_firm`` means that the trade stands even if one of its deliveries becomes nothing, so the buyer bears that loss.
@@ -64,7 +65,7 @@ def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Out
 def transform(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     outturns: Outturns,
     record_ms: int,
@@ -103,7 +104,7 @@ def transform(
     return require_instruction(books, identifier)
 
 
-def _drop_pending_penalties(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _drop_pending_penalties(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Delete today's pending penalties before the cut-off: the next attempt decides who is short of the new legs.
 
     Penalties of earlier days keep their old units.
@@ -116,7 +117,7 @@ def _drop_pending_penalties(books: Books, block: BlockContext, identifier: bytes
             take_checks(books, identifier, day)
 
 
-def with_redemptions(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_redemptions(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Replace the redeemed bonds of an agreed, unlocked trade by their money, and return its row."""
     if not block.has(Gate.TRADES_FOLLOW_REDEMPTION) or row.is_locked or row.affirmed != row.participants:
         return row
@@ -140,7 +141,7 @@ def _funded(redemption: ActionRow, units: int) -> dict[bytes, int]:
     return {redemption.terms.money: amount} if amount else {}
 
 
-def _not_held(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
+def _not_held(books: Books, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
     """Return the assets of which a deliverer has too few units free or committed."""
     needed = Counter[tuple[bytes, bytes]]()
     for leg in legs:

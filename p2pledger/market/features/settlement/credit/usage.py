@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     LegRow,
+    TradeId,
     affirmation_key,
     leg_key,
     leg_rule,
@@ -126,7 +127,7 @@ def _freed[Counted: (LimitRow, CommitmentRow)](row: Counted, amount: int) -> Cou
     return replace(row, used=row.used - amount, freed=min(row.freed + amount, U64_MAX))
 
 
-def use_commitments(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def use_commitments(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Charge a venue's new trade to the positions committed to it. Refuse with ``over_limit`` if a capped position is
     too small.
 
@@ -153,7 +154,7 @@ def use_commitments(books: Books, block: BlockContext, identifier: bytes, row: I
     return row
 
 
-def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm: bool = False) -> None:
+def use_limits(books: Books, identifier: TradeId, row: InstructionRow, *, by_firm: bool = False) -> None:
     """Count a matched trade against all limits once its last affirmation has come, or refuse with ``over_limit``."""
     if row.affirmed != row.participants or books.is_empty(Table.CREDIT):
         return
@@ -172,7 +173,7 @@ def use_limits(books: Books, identifier: bytes, row: InstructionRow, *, by_firm:
 def require_room_for_charges(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     present: Sequence[LegRow],
     charges: Sequence[LegRow],
@@ -262,7 +263,7 @@ def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[t
     return found
 
 
-def commitments_of(books: Books, identifier: bytes, row: InstructionRow) -> dict[bytes, tuple[bytes, int]]:
+def commitments_of(books: Books, identifier: TradeId, row: InstructionRow) -> dict[bytes, tuple[bytes, int]]:
     """Return the reference of each position that this trade uses, and the units used, by holding (48 bytes).
 
     A position has fewer units than that after a seizure.
@@ -275,7 +276,7 @@ def commitments_of(books: Books, identifier: bytes, row: InstructionRow) -> dict
     return found
 
 
-def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: bytes, taken: Mapping[int, int]) -> None:
+def pass_credit(books: Books, identifier: TradeId, row: InstructionRow, piece: bytes, taken: Mapping[int, int]) -> None:
     """Pass a trade's usage to a piece of it, up to the piece's amounts. No counter changes, and it never refuses.
 
     ``taken`` maps the number of a leg of the trade to the number of the corresponding leg of the piece.
@@ -296,7 +297,11 @@ def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: byt
 
 
 def transform_usage(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, successors: Sequence[tuple[int, LegRow]]
+    books: Books,
+    block: BlockContext,
+    identifier: TradeId,
+    row: InstructionRow,
+    successors: Sequence[tuple[int, LegRow]],
 ) -> None:
     """Pass a trade's usage to its new legs, each with the number of the present leg that it replaces."""
     if books.is_empty(Table.CREDIT):
@@ -322,7 +327,7 @@ def transform_usage(
 
 
 def _use_outturn(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, use: UseRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, leg: LegRow, use: UseRow
 ) -> UseRow:
     """Count a leg in a new asset for the accounts of the old leg's usage, and return its own usage."""
     deliverer, receiver, venue = use.sides(row, leg)
@@ -429,7 +434,7 @@ def recommit(books: Books, block: BlockContext, identifier: bytes, row: Instruct
             _put_use(books, identifier, index, replace(use, committed=amount, drawn=0))
 
 
-def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
+def free_credit(books: Books, identifier: TradeId, row: InstructionRow) -> None:
     """Release all limits and committed units that a trade still uses. It never refuses."""
     for index, leg, use in _uses(books, identifier):
         if use.committed:

@@ -29,6 +29,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
     Processing,
+    TradeId,
     affirmation_key,
     legs_of,
     put_instruction,
@@ -47,7 +48,7 @@ from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Ori
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
-type MatchAffirmed = Callable[[Books, BlockContext, bytes, InstructionRow, bool], None]
+type MatchAffirmed = Callable[[Books, BlockContext, TradeId, InstructionRow, bool], None]
 """``match_affirmed``, or its frozen predecessor."""
 
 

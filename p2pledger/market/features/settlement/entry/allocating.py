@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
     Situation,
+    TradeId,
     principal_of,
     put_instruction,
     require_instruction,
@@ -189,7 +190,7 @@ def _add_allocations(
 def _note_allocators(
     books: Books,
     block: BlockContext,
-    block_trade: bytes,
+    block_trade: TradeId,
     piece: bytes,
     legs: Sequence[LegRow],
     swap: Mapping[bytes, bytes],

@@ -14,6 +14,7 @@ from p2pledger.market.conditions.retired import horizon_day, require_in_window
 from p2pledger.market.features.settlement.actions.late_sides import first_missed, require_present_units
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
+    TradeId,
     day_refused,
     expiry_ms,
     leg_rule,
@@ -55,7 +56,7 @@ def may_be_late(block: BlockContext, operation: Instruct) -> bool:
     return block.has(Gate.LATE_SIDES) and is_bilateral and is_small
 
 
-def require_timely(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def require_timely(books: Books, block: BlockContext, identifier: TradeId, operation: Instruct) -> None:
     """Refuse an instruction whose trade date is too old, unless matching has shown that its trade is still open.
 
     Before the duplicate window, it may repeat a trade that the ledger has forgotten. Before a reorganisation, its legs
@@ -80,7 +81,7 @@ def require_timely(books: Books, block: BlockContext, identifier: bytes, operati
         _require_present_legs(books, assets, day)
 
 
-def _has_found_its_trade(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+def _has_found_its_trade(books: Books, identifier: TradeId, row: InstructionRow) -> bool:
     """Return whether an old instruction has matched in a way that rules out a second trade."""
     if row.is_side and row.reference:
         # The trade keys of its date may be gone, so only an equal common reference shows that no other trade has it.
@@ -97,7 +98,7 @@ def _require_present_legs(books: Books, assets: Sequence[bytes], trade_day: int)
             raise Refused(refusal.reason, leg_rule(index, refusal)) from None
 
 
-def _require_no_forgotten_trade(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def _require_no_forgotten_trade(books: Books, block: BlockContext, identifier: TradeId, operation: Instruct) -> None:
     """Refuse a side whose common reference may name a trade that retired before it could get a trade key."""
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     days_before = upgrade.time_ms // DAY_MS - operation.settle_day
@@ -110,7 +111,7 @@ def _require_no_forgotten_trade(books: Books, block: BlockContext, identifier: b
         raise Refused(Reason.BEFORE_WINDOW, "its common reference may name a trade retired under version 7")
 
 
-def _has_named_trade(books: Books, identifier: bytes, side: InstructionRow) -> bool:
+def _has_named_trade(books: Books, identifier: TradeId, side: InstructionRow) -> bool:
     """Return whether a side is linked, or matched with an instruction that gives its common reference too."""
     if not side.pair:
         return False
@@ -127,7 +128,7 @@ def is_too_late_to_match(calendar: CalendarRow, block: BlockContext, operation: 
     return calendar.late is Lateness.REFUSE and operation.settle_day <= today and is_closed
 
 
-def require_before_cut_off(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def require_before_cut_off(books: Books, block: BlockContext, identifier: TradeId, operation: Instruct) -> None:
     """Refuse a side that is too late to match, unless it has found an existing trade."""
     calendar = require_calendar(books, operation.calendar)
     if is_too_late_to_match(calendar, block, operation):

@@ -88,7 +88,7 @@ class InstructRule:
         require_timely(books, block, identifier, side)
 
 
-def _require_unused_identifier(books: Books, block: BlockContext, identifier: bytes, operation: Instruct) -> None:
+def _require_unused_identifier(books: Books, block: BlockContext, identifier: TradeId, operation: Instruct) -> None:
     """Refuse an instruction that has entered before, under this identifier or a private one, even if it has retired."""
     for earlier in identifier, *repeated_ids(books, block, operation):
         if (entered := books.row(InstructionRow, earlier)) is not None:
@@ -156,7 +156,7 @@ def validate_terms(books: Books, block: BlockContext, operation: Instruct) -> In
     )
 
 
-def begin_instruction(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def begin_instruction(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Make a new instruction's two parties its participants, and schedule its expiry. Return its row, unwritten."""
     assert row.participants == row.legs_there == 0, "the row comes from validate_terms"
     if row.own_reference:  # A repeat in the same block must find it.

@@ -31,6 +31,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Moment,
     Processing,
+    TradeId,
     leg_key,
     leg_rule,
     put_instruction,
@@ -48,14 +49,14 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
-type Place = Callable[[Books, BlockContext, bytes, InstructionRow, bytes], None]
+type Place = Callable[[Books, BlockContext, TradeId, InstructionRow, bytes], None]
 """``place_accepted``, or its frozen predecessor."""
 
 
 def take_legs(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     legs: Sequence[Leg],
     place: Place,
@@ -91,7 +92,7 @@ def take_legs(
         place(books, block, identifier, row, pays_if_late)
 
 
-def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+def place_accepted(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, last: bytes) -> None:
     """Hand an accepted instruction to matching, which writes its row. The account ``last`` pays for a late match."""
     if row.origin is Origin.VENUE:
         place_report(books, block, identifier, row)
@@ -131,7 +132,7 @@ def _validate_legs(books: Books, block: BlockContext, row: InstructionRow, legs:
             raise Refused(refusal.reason, leg_rule(index, refusal)) from None
 
 
-def _append_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> InstructionRow:
+def _append_legs(books: Books, identifier: TradeId, row: InstructionRow, legs: Sequence[Leg]) -> InstructionRow:
     """Write legs, and make their deliverers participants. Return the instruction's row, unwritten."""
     for index, leg in enumerate(legs, row.legs_there):
         books.put(LegRow, leg_key(identifier, index), LegRow(leg.giver, leg.taker, leg.asset, leg.amount))
@@ -156,7 +157,7 @@ def _as_accepted(books: Books, block: BlockContext, row: InstructionRow) -> Inst
     )
 
 
-def _require_valid_place(books: Books, identifier: bytes, row: InstructionRow) -> None:
+def _require_valid_place(books: Books, identifier: TradeId, row: InstructionRow) -> None:
     if row.venue and row.otc:
         raise Refused(Reason.BAD_LEGS, "a trade is made at a venue or over the counter, not both")
     if not row.is_side or subject_of(books, identifier, row) is None:

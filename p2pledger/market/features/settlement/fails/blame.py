@@ -24,7 +24,7 @@ from p2pledger.market.conditions.reorganisations import timed_changes
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.queue.listing import MAX_HOLDINGS, deliveries_of
 from p2pledger.market.features.settlement.queue.rows import free_units
-from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.features.settlement.rows import LegRow, TradeId
 from p2pledger.market.features.settlement.timing.outages import Watch, after_backlog, watch_cut_off
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
@@ -169,7 +169,7 @@ def _update_copy(books: Books, block: BlockContext, key: bytes, row: CutOffBalan
         books.put(CutOffBalance, key, replace(row, available=available, committed=committed))
 
 
-def take_checks(books: Books, identifier: bytes, day: int) -> list[tuple[CoverCheck, int]]:
+def take_checks(books: Books, identifier: TradeId, day: int) -> list[tuple[CoverCheck, int]]:
     """Delete a trade's checks for a day. Return them in order, each with the units that cover it."""
     taken = []
     for key, check in list(books.rows(CoverCheck, CoverCheck.prefix(identifier, day.to_bytes(4)))):

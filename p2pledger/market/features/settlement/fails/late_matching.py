@@ -14,7 +14,7 @@ from p2pledger.market.conditions.markets import is_netted
 from p2pledger.market.features.settlement.fails.penalties import add_late_penalty, penalties_for
 from p2pledger.market.features.settlement.fails.penalty_rows import PenaltyStatus
 from p2pledger.market.features.settlement.queue.listing import enqueue
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of
 from p2pledger.market.features.settlement.timing.outages import first_watched_day
 from p2pledger.market.features.settlement.timing.settings import fail_rules_of, fail_rules_row
 from p2pledger.market.rule import BlockContext
@@ -24,7 +24,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin, Settle
 
 
-def _is_imported_history(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+def _is_imported_history(books: Books, identifier: TradeId, row: InstructionRow) -> bool:
     """Return whether a trade for both sides settles in the transaction that agrees it, in a market without penalties.
 
     An import enters past trades in this way. They need no rank, and stay on the bulk path.
@@ -35,7 +35,7 @@ def _is_imported_history(books: Books, identifier: bytes, row: InstructionRow) -
     return is_settled and fail_rules_of(books, row.calendar) is None
 
 
-def note_agreement(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+def note_agreement(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, last: bytes) -> None:
     """If the account ``last`` has just completed an overdue trade, charge it, and rank the trade by its date.
 
     A trade that is agreed on its trade date is never overdue.

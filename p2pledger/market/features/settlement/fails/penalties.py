@@ -43,6 +43,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     LegRow,
+    TradeId,
     legs_of,
     participants_of,
     put_instruction,
@@ -68,7 +69,9 @@ from p2pledger.primitives.text.rates import NO_RATE
 _YEAR_DAYS: Final = 360
 
 
-def note_fail(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
+def note_fail(
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, short_leg: int | None
+) -> None:
     """Fine the deliverer of the short leg, or else the holders if there are any, as before rules version 9."""
     if short_leg is None:
         obstacle = Obstacle(ObstacleKind.HOLD, IsoReason.NONE, "")
@@ -80,7 +83,7 @@ def note_fail(books: Books, block: BlockContext, identifier: bytes, row: Instruc
 
 
 def note_obstacle(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, obstacle: Obstacle
 ) -> None:
     """After a failed attempt, replace today's pending penalties by those of the obstacle's owners."""
     rules = fail_rules_of(books, row.calendar)
@@ -121,7 +124,7 @@ def note_obstacle(
 
 
 def _sides_of_outsiders(
-    books: Books, block: BlockContext, identifier: bytes, legs: Sequence[LegRow], at_fault: Sequence[bytes]
+    books: Books, block: BlockContext, identifier: TradeId, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[bytes, list[bytes]]]:
     """Yield each account that is at fault without being a side, with the sides in whose place it pays.
 
@@ -153,7 +156,7 @@ def _pending_penalties(
 
 
 def _add_checks(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, day: int, holdings: Sequence[bytes]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, day: int, holdings: Sequence[bytes]
 ) -> None:
     """Note what each of these holdings pays if it is short at the cut-off."""
     holdings = _checkable_holdings(books, block, identifier, row, holdings) if holdings else ()
@@ -171,7 +174,7 @@ def _add_checks(
 
 
 def _checkable_holdings(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, holdings: Sequence[bytes]
 ) -> Sequence[bytes]:
     """Leave out the holdings whose balance proves no fault, because their market nets them."""
     market = market_of(books, row.calendar)
@@ -182,7 +185,7 @@ def _checkable_holdings(
     return [each for each in holdings if market.mode is NettingMode.BOTH or each[:16] != market.money]
 
 
-def _may_differ_from_cut_off(books: Books, identifier: bytes) -> bool:
+def _may_differ_from_cut_off(books: Books, identifier: TradeId) -> bool:
     """Return False if the present state is enough to assess a trade, which is cheaper."""
     return not (
         books.is_empty(Table.ORDERS_OVER)
@@ -191,7 +194,7 @@ def _may_differ_from_cut_off(books: Books, identifier: bytes) -> bool:
     )
 
 
-def _apply_cut_offs(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _apply_cut_offs(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Make a trade's pending penalties of past days follow the balances and exemptions at their cut-offs."""
     penalties = books.rows(Penalty, Penalty.prefix(identifier))
     pending = {key: each.day for key, each in penalties if each.status is PenaltyStatus.PENDING}
@@ -222,7 +225,7 @@ def penalties_for(
         yield Penalty(day, index, debtor, creditor, leg.asset, leg.amount, is_delivery, rate, rate_days, rules.money)
 
 
-def _assess_after_cut_off(books: Books, block: BlockContext, identifier: bytes, time_ms: int) -> None:
+def _assess_after_cut_off(books: Books, block: BlockContext, identifier: TradeId, time_ms: int) -> None:
     if block.has(Gate.SETTLEMENT_QUEUE):
         if (queued := queued_trade(books, identifier)) is not None:
             if queued.assessed_from_ms == time_ms:
@@ -233,14 +236,14 @@ def _assess_after_cut_off(books: Books, block: BlockContext, identifier: bytes, 
     schedule(books, time_ms, DueKind.ASSESS_PENALTIES, identifier)
 
 
-def add_late_penalty(books: Books, block: BlockContext, identifier: bytes, penalty: Penalty) -> None:
+def add_late_penalty(books: Books, block: BlockContext, identifier: TradeId, penalty: Penalty) -> None:
     """Write a penalty for a day before a late match, and schedule its assessment."""
     books.put(Penalty, penalty.key_under(identifier), penalty)
     due_ms = free_slot_ms(books, (block.time_ms // SLOT_MS + 1) * SLOT_MS, DueKind.ASSESS_PENALTIES)
     schedule(books, due_ms, DueKind.ASSESS_PENALTIES, identifier)
 
 
-def keep_past_penalties(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def keep_past_penalties(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Before a trade is cancelled, confirm that it was late on the days that still await their assessment."""
     _apply_cut_offs(books, block, identifier, row)
     for key, penalty in list(books.rows(Penalty, Penalty.prefix(identifier))):
@@ -313,7 +316,7 @@ def _late_legs(
             yield from ((index, debtor, legs[index].taker, True) for index in pays.get(party, ()))
 
 
-def note_part(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def note_part(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Reduce today's pending penalties to the remaining quantity after a part has settled."""
     legs, day = legs_of(books, identifier), require_calendar(books, row.calendar).day_of(block.time_ms)
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
@@ -324,38 +327,39 @@ def note_part(books: Books, block: BlockContext, identifier: bytes, row: Instruc
 
 def assess_penalties(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: drops or prices an instruction's penalties after a cut-off. The cost is their number."""
-    if (row := books.row(InstructionRow, reference)) is None:
+    identifier = TradeId(reference)
+    if (row := books.row(InstructionRow, identifier)) is None:
         return 1  # It had no penalty left, and retired while this task was delayed.
     calendar = require_calendar(books, row.calendar)
     is_blocked = False
-    if block.has(Gate.PENALTIES_BY_DATE) and _may_differ_from_cut_off(books, reference):
-        _apply_cut_offs(books, block, reference, row)
+    if block.has(Gate.PENALTIES_BY_DATE) and _may_differ_from_cut_off(books, identifier):
+        _apply_cut_offs(books, block, identifier, row)
     elif block.has(Gate.NO_FAULT_NO_PENALTY):
-        is_blocked = _is_blocked(books, block, legs_of(books, reference))
-    penalties = list(books.rows(Penalty, Penalty.prefix(reference)))
+        is_blocked = _is_blocked(books, block, legs_of(books, identifier))
+    penalties = list(books.rows(Penalty, Penalty.prefix(identifier)))
     for key, penalty in penalties:
         if penalty.matched_ms and penalty.status is PenaltyStatus.LATE:
             following = replace(penalty, day=calendar.business_day_from(penalty.day + 1))
-            is_new = books.row(Penalty, following.key_under(reference)) is None
+            is_new = books.row(Penalty, following.key_under(identifier)) is None
             if is_new and calendar.cut_off_ms(following.day) < penalty.matched_ms:
-                add_late_penalty(books, block, reference, following)
+                add_late_penalty(books, block, identifier, following)
         if penalty.status is PenaltyStatus.PENDING and block.time_ms <= calendar.cut_off_ms(penalty.day):
-            _assess_after_cut_off(books, block, reference, calendar.cut_off_ms(penalty.day) + 1)
+            _assess_after_cut_off(books, block, identifier, calendar.cut_off_ms(penalty.day) + 1)
         elif penalty.status is PenaltyStatus.PENDING and (is_blocked or not _was_late(calendar, row, penalty.day)):
             books.put(Penalty, key, None)
-        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, block, calendar, reference, row, penalty):
+        elif penalty.status is PenaltyStatus.PENDING and _is_held_up(books, block, calendar, identifier, row, penalty):
             books.put(Penalty, key, None)
             if row.is_open and row.expires_ms < block.time_ms:
-                put_instruction(books, reference, with_another_day(calendar, block, row))
+                put_instruction(books, identifier, with_another_day(calendar, block, row))
         elif penalty.status in (PenaltyStatus.PENDING, PenaltyStatus.LATE):
-            books.put(Penalty, key, _confirmed(books, block, calendar, reference, penalty))
+            books.put(Penalty, key, _confirmed(books, block, calendar, identifier, penalty))
         elif penalty.status is PenaltyStatus.UNPRICED:
-            books.put(Penalty, key, _charged(books, block, calendar, reference, penalty))
+            books.put(Penalty, key, _charged(books, block, calendar, identifier, penalty))
     return len(penalties)
 
 
 def _is_held_up(
-    books: Books, block: BlockContext, calendar: CalendarRow, identifier: bytes, row: InstructionRow, penalty: Penalty
+    books: Books, block: BlockContext, calendar: CalendarRow, identifier: TradeId, row: InstructionRow, penalty: Penalty
 ) -> bool:
     """Return whether a backlog has lasted since the cut-off, and the debtor has delivered or is ready to."""
     if block.has(Gate.SETTLEMENT_QUEUE) and row.is_locked and row.effective_day <= penalty.day:
@@ -383,7 +387,7 @@ def _is_held_up(
 
 
 def _confirmed(
-    books: Books, block: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty
+    books: Books, block: BlockContext, calendar: CalendarRow, identifier: TradeId, penalty: Penalty
 ) -> Penalty | None:
     """Return a late trade's penalty: charged if the day's checks for an outage have ended, else marked as late.
 
@@ -403,7 +407,9 @@ def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
     return row.irrevocable.time_ms > calendar.cut_off_ms(day) if row.is_locked else row.is_open
 
 
-def _charged(books: Books, block: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
+def _charged(
+    books: Books, block: BlockContext, calendar: CalendarRow, identifier: TradeId, penalty: Penalty
+) -> Penalty:
     """Return the penalty as charged with its amount, or as unpriced if there is no reference price."""
     try:
         price, _ = reference_price(books, block, calendar, identifier, penalty)

@@ -6,7 +6,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legacy import unordered_index
 from p2pledger.market.features.settlement.legacy.joining import join
 from p2pledger.market.features.settlement.lifecycle.waiting import wait_for_counterpart
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.upgrades.unordered_index import nearest
@@ -14,7 +14,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 
-def match_by_account(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def match_by_account(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Match a new instruction with its counterpart, or let it wait for one."""
     statement = statement_of(books, identifier, row)
     is_ordered = block.has(Gate.ORDERED_MATCHING)

@@ -14,7 +14,7 @@ from p2pledger.market.features.settlement.matching.bare_affirmation import (
     supersede,
 )
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, find_own_side, record_affirmed
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.trade.trade_keys import key_of
@@ -23,7 +23,7 @@ from p2pledger.primitives.chain.versions import Gate
 
 
 def match_affirmed(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, is_separate: bool
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, is_separate: bool
 ) -> None:
     """Match an instruction that its counterparty has affirmed, with the counterparty's own side if that waits."""
     if block.has(Gate.FIRMS_MATCH):

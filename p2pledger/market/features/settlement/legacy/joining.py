@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.lifecycle.agreement import is_seller, merge_pair
 from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.search.firms import (
     firms_of,
     legs_by_firm,
@@ -18,7 +18,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 
-def join(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+def join(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, other: bytes) -> None:
     """Join two matching instructions: one becomes the principal, and the other follows it."""
     other_row = require_instruction(books, other)
     legs, other_legs = legs_of(books, identifier), legs_of(books, other)
@@ -30,11 +30,11 @@ def join(books: Books, block: BlockContext, identifier: bytes, row: InstructionR
     if mine_counts:
         merge_pair(books, block, identifier, row, other, other_row, last)
     else:
-        merge_pair(books, block, other, other_row, identifier, row, last)
+        merge_pair(books, block, TradeId(other), other_row, identifier, row, last)
 
 
 def _exchange_accounts(
-    books: Books, identifier: bytes, row: InstructionRow, other: bytes, other_row: InstructionRow
+    books: Books, identifier: TradeId, row: InstructionRow, other: bytes, other_row: InstructionRow
 ) -> tuple[InstructionRow, InstructionRow]:
     """Give each of two matching instructions the accounts that the other's firm has chosen. Return their rows."""
     if not (row.firms or other_row.firms):

@@ -13,6 +13,7 @@ from p2pledger.market.features.settlement.rows import (
     LINK_REFUSED,
     InstructionRow,
     LegRow,
+    TradeId,
     legs_of,
     participants_of,
     principal_of,
@@ -75,12 +76,12 @@ def attach_to_trade(
             agreed = listing.legs or legs_of(books, candidate)
             add_search_work(block, 0 if only else len(agreed) * SEARCH_STEP_WORK)
             if side.settle_day == trade.settle_day and (legs := _stated_legs(books, key, identifier, side, agreed)):
-                _link(books, block, key, identifier, side, candidate, legs, agreed)
+                _link(books, block, key, identifier, side, TradeId(candidate), legs, agreed)
                 list_side(books, key, identifier, trade.origin)
                 return True
             conflict = conflict or candidate
     if conflict:
-        pass_holds(books, block, identifier, side.by, conflict)
+        pass_holds(books, block, identifier, side.by, TradeId(conflict))
         put_conflicting(books, key, identifier, side, conflict)
     elif has_retired:
         raise Refused(Reason.RETIRED, "the trade with this common reference has settled")
@@ -105,7 +106,7 @@ def attach_without_refusal(
         return False
     trade = next((each for each in trades if books.row(InstructionRow, each)), trades[0])
     with suppress(Refused):
-        pass_holds(books, block, identifier, side.by, trade)
+        pass_holds(books, block, identifier, side.by, TradeId(trade))
     put_conflicting(books, key, identifier, replace(side, rule=LINK_REFUSED), trade)
     return True
 
@@ -142,7 +143,7 @@ def _link(
     key: TradeKey,
     identifier: bytes,
     side: InstructionRow,
-    principal: bytes,
+    principal: TradeId,
     legs: Sequence[LegRow],
     agreed: Sequence[LegRow],
 ) -> None:

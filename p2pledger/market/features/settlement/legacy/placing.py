@@ -25,6 +25,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     Processing,
+    TradeId,
     require_instruction,
 )
 from p2pledger.market.features.settlement.search import match_index
@@ -50,7 +51,7 @@ from p2pledger.primitives.market.instructions import Origin
 
 
 def place_instruction(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, was_waiting: bool = False
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, *, was_waiting: bool = False
 ) -> None:
     """Link or match a complete bilateral instruction, or let it wait."""
     row = with_firms(books, identifier, with_own_affirmations(books, identifier, row))
@@ -72,7 +73,7 @@ def place_instruction(
 
 
 def _take_counterpart(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, statement: Statement
 ) -> bytes | None:
     """Take a matching instruction from the index. One that can no longer trade is rejected, as it hides others."""
     named = row.counterparty if row.counterparty != statement.counterparty else b""
@@ -84,14 +85,14 @@ def _take_counterpart(
             require_able_to_trade(books, block, other, other_row)
         except Refused:
             block.effort.note(SlowPath.COUNTERPART_SKIPPED)
-            reject(books, block, other, other_row, b"")
+            reject(books, block, TradeId(other), other_row, b"")
         else:
             return other
     match_index.continue_search(books, block, identifier, statement)
     return None
 
 
-def place_again(books: Books, block: BlockContext, identifier: bytes, trade: bytes) -> None:
+def place_again(books: Books, block: BlockContext, identifier: bytes, trade: TradeId) -> None:
     """Offer a new trade to a waiting, conflicting or rejected side with its key. Otherwise the side stays as it is."""
     row = require_instruction(books, identifier)
     if not (row.is_unmatched or can_be_resent(books, identifier, row)):
@@ -108,7 +109,7 @@ def place_again(books: Books, block: BlockContext, identifier: bytes, trade: byt
         books.roll_back_to(mark)
 
 
-def place_report(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def place_report(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Make a venue's instruction a trade, unless its firms have matched that trade. Also before rules version 8."""
     key = key_of(books, identifier, row) if block.has(Gate.FIRMS_MATCH) else None
     if key:
@@ -125,7 +126,7 @@ def place_report(books: Books, block: BlockContext, identifier: bytes, row: Inst
         place_again(books, block, side, identifier)
 
 
-def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes) -> None:
+def place_accepted(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, last: bytes) -> None:
     """Match an accepted instruction or let it wait, before rules version 9. ``last`` has no effect."""
     if row.origin is Origin.VENUE:
         place_report(books, block, identifier, row)
@@ -137,7 +138,7 @@ def place_accepted(books: Books, block: BlockContext, identifier: bytes, row: In
         match_by_account(books, block, identifier, row)
 
 
-def rekey(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, only_lists: bool) -> int:
+def rekey(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, only_lists: bool) -> int:
     """Place a waiting instruction again, or list a trade under its key. Return the cost."""
     if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
         mark = books.savepoint()

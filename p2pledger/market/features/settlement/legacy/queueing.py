@@ -50,7 +50,7 @@ _MATURED: Final = int(AssetFlag.MATURED)
 def list_failure(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     refusal: Refused,
     removal: Obstacle | None,
@@ -85,7 +85,7 @@ def retry_between_cycles(
 
 
 def _list_between_cycles(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, refusal: Refused
 ) -> None:
     """List a netted trade after a gross retry. A shortfall changes no penalty, and the row keeps its reason."""
     attempted = replace(block, time_ms=block.as_of_ms)
@@ -96,7 +96,7 @@ def _list_between_cycles(
 
 
 def _enqueue_fail(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, short_leg: int | None
 ) -> int:
     """List a trade under what its attempt lacked, and return the time of its review.
 
@@ -115,7 +115,13 @@ def _enqueue_fail(
 
 
 def _wait_for_cure(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None, *, is_served: bool
+    books: Books,
+    block: BlockContext,
+    identifier: TradeId,
+    row: InstructionRow,
+    short_leg: int | None,
+    *,
+    is_served: bool,
 ) -> None:
     legs = legs_of(books, identifier)
     if short_leg is None:
@@ -130,7 +136,7 @@ def _wait_for_cure(
 
 
 def _wait_for_units(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
 ) -> bool:
     """List a trade that is short. Return whether a change of the rules could cure it too."""
     owed, first = deliveries_of(legs), short.asset + short.giver

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.rows import TradeId, require_instruction
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.upgrades.unordered_index import strike
@@ -24,7 +24,7 @@ def reindex_unmatched(books: Books, block: BlockContext, join: Join) -> int:
     """Match one instruction that waited at the upgrade, or move it into the ordered index. Return the cost."""
     if (first := _first_unindexed(books)) is None:
         return 1
-    identifier, statement = first[0][32:], first[1]
+    identifier, statement = TradeId(first[0][32:]), first[1]
     row = require_instruction(books, identifier)
     strike(books, identifier, statement)
     find = partial(match_index.take_counterpart, books, block, identifier, statement)

@@ -37,7 +37,7 @@ def retry_funded(books: Books, block: BlockContext, reference: bytes) -> int:
             books.put(Waiting, key, None)
             schedule(books, at.as_of_ms, DueKind.RETRY_FUNDED, reference)
             if not is_outdated:
-                return cost + _retry(books, at, waiting.instruction)
+                return cost + _retry(books, at, TradeId(waiting.instruction))
             keep_waiting(books, block, waiting)
             return cost
     return max(1, len(heads))
@@ -56,7 +56,7 @@ def _as_of(books: Books, block: BlockContext, holding: bytes, until_ms: int) -> 
     return replace(block, cut_off_ms=until_ms) if is_valid else block
 
 
-def _retry(books: Books, block: BlockContext, identifier: bytes) -> int:
+def _retry(books: Books, block: BlockContext, identifier: TradeId) -> int:
     row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open or row.is_locked or row.due_kind != DueKind.RECYCLE:
         return 0

@@ -20,7 +20,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.legacy.waiting import check_heads, queue_heads, schedule_funded
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId
 from p2pledger.market.features.settlement.timing.real_time import retry_in_real_time
 from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule
@@ -106,5 +106,5 @@ def _review_blocked(books: Books, block: BlockContext, after: bytes | None) -> b
     for key in keys:
         books.put(Blocked, key, None)  # Another failure lists it again.
         if (row := books.row(InstructionRow, key[1:33])) is not None:
-            retry_in_real_time(books, block, key[1:33], row)
+            retry_in_real_time(books, block, TradeId(key[1:33]), row)
     return keys[-1] if len(keys) == BLOCKED_PAGE else b""

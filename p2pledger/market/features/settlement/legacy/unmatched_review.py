@@ -10,7 +10,7 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.rows import InstructionRow, put_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, put_instruction
 from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.deferred import dataclass
@@ -47,7 +47,7 @@ def review_unmatched(books: Books, block: BlockContext, reference: bytes) -> int
     keys, cost = [key for key, _ in islice(books.rows(Due, after=review.after), PAGE_TASKS)], 1
     for item in map(DueItem.of, keys):
         if item.kind is DueKind.INSTRUCTION_EXPIRY and (row := books.row(InstructionRow, item.reference)):
-            put_instruction(books, item.reference, with_expiry(books, block, item.reference, row))
+            put_instruction(books, item.reference, with_expiry(books, block, TradeId(item.reference), row))
             cost += 1
     has_more = len(keys) == PAGE_TASKS
     books.put(UnmatchedReview, UnmatchedReview.key(), UnmatchedReview(keys[-1] if has_more else b""))

@@ -8,6 +8,7 @@ matches, so that both sides learn which field differs.
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.settlement.rows import TradeId
 from p2pledger.market.features.settlement.search.terms import (
     MAX_COUNTERPARTS,
     Statement,
@@ -29,7 +30,7 @@ def find(books: Books, mine: Statement) -> bytes | None:
     return None if best is None else best[2]
 
 
-def wait(books: Books, identifier: bytes, mine: Statement) -> None:
+def wait(books: Books, identifier: TradeId, mine: Statement) -> None:
     """Add an unmatched instruction to MATCHING, where its counterpart will look for it."""
     for digest in mine.digests():
         books.put(Statement, digest + identifier, mine)

@@ -26,7 +26,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of
 from p2pledger.market.features.settlement.timing.settings import next_attempt_ms, open_day
 from p2pledger.market.features.settlement.trade.parts import require_consent, trade_of
 from p2pledger.market.features.settlement.upgrades.retry_lists import (
@@ -57,7 +57,7 @@ def queue_heads(books: Books, holding: bytes = b"", after: bytes | None = None) 
 
 
 def list_for_retry(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, short_leg: int | None
 ) -> int:
     """List an instruction after a failed attempt, and return the time of its next one."""
     calendar = require_calendar(books, row.calendar)
@@ -68,7 +68,7 @@ def list_for_retry(
     return next_attempt_ms(books, calendar, row.effective_day, block.time_ms)
 
 
-def wait_for_units(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int) -> None:
+def wait_for_units(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, short_leg: int) -> None:
     """List an instruction under the holding that was short."""
     if (until_ms := waits_until_ms(books, block, row)) is None:
         return
@@ -84,7 +84,7 @@ def wait_for_units(books: Books, block: BlockContext, identifier: bytes, row: In
         add_waiting(books, block, Waiting(identifier, asset, deliverer, needed, until_ms))
 
 
-def note_blocked(books: Books, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
+def note_blocked(books: Books, identifier: TradeId, row: InstructionRow, short_leg: int | None) -> None:
     """List a failed instruction for review, unless only units, a release or an affirmation can cure it."""
     if row.holds or not row.is_agreed:
         return
@@ -105,7 +105,7 @@ def keep_waiting(books: Books, block: BlockContext, waiting: Waiting) -> None:
             add_waiting(books, block, replace(waiting, until_ms=until_ms))
 
 
-def _allows_parts(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+def _allows_parts(books: Books, identifier: TradeId, row: InstructionRow) -> bool:
     try:
         trade = trade_of(books, identifier, row)
         require_consent(books, identifier, row, trade.sides, trade.delivery.asset, trade.delivery.amount - 1)

@@ -14,7 +14,7 @@ from functools import cache, partial
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, label_charges
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of
 from p2pledger.market.reading.causes import fee_legs, is_money
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.frozen_records import replace
@@ -83,7 +83,7 @@ def digest_for(books: Books, identifier: bytes, row: InstructionRow, account: by
     return _digest_without_fees(books, row, legs_of(books, identifier), account)
 
 
-def is_digest_for(books: Books, identifier: bytes, row: InstructionRow, account: bytes, digest: bytes) -> bool:
+def is_digest_for(books: Books, identifier: TradeId, row: InstructionRow, account: bytes, digest: bytes) -> bool:
     """Return whether a digest is that of ``digest_for``, or was before the legs had labels."""
     legs = legs_of(books, identifier)
     if digest == _digest_without_fees(books, row, legs, account):

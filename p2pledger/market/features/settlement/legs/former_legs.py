@@ -12,7 +12,7 @@ from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, leg_key
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
@@ -65,7 +65,7 @@ def forget_former_legs(books: Books, identifier: bytes, row: InstructionRow) -> 
 
 def cut_former_legs(
     books: Books,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     piece: bytes,
     quantity: int,

@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     LegRow,
     Matched,
+    TradeId,
     participants_of,
     put_instruction,
     waiting_reason,
@@ -49,7 +50,7 @@ from p2pledger.primitives.names import AssetKind
 
 
 def match_instruction(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, last: bytes = b""
 ) -> None:
     """Make an instruction a trade: count it toward its sides' limits, schedule its settlement and write its row.
 
@@ -72,7 +73,7 @@ def match_instruction(
     _list_for_later_instructions(books, block, identifier, row)
 
 
-def _list_for_later_instructions(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _list_for_later_instructions(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """List a new trade by its common reference and by its terms, so that a later side or report can find it."""
     if block.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
@@ -83,7 +84,7 @@ def _list_for_later_instructions(books: Books, block: BlockContext, identifier: 
 
 
 def match_if_all_agree(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b""
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, last: bytes = b""
 ) -> None:
     """Match an instruction if all participants have affirmed. Write its row in any case."""
     if row.affirmed == row.participants:
@@ -95,7 +96,7 @@ def match_if_all_agree(
 def merge_pair(
     books: Books,
     block: BlockContext,
-    principal: bytes,
+    principal: TradeId,
     row: InstructionRow,
     follower: bytes,
     follower_row: InstructionRow,
@@ -118,7 +119,7 @@ def merge_pair(
 
 
 def _with_followers_consents(
-    books: Books, block: BlockContext, principal: bytes, row: InstructionRow, follower: bytes, other: InstructionRow
+    books: Books, block: BlockContext, principal: TradeId, row: InstructionRow, follower: bytes, other: InstructionRow
 ) -> InstructionRow:
     """Copy the follower's affirmations and holds to the principal, and return the principal's row, unwritten.
 

@@ -19,6 +19,7 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Processing,
     Situation,
+    TradeId,
     put_instruction,
     with_due,
 )
@@ -34,7 +35,7 @@ from p2pledger.primitives.frozen_records import replace
 def terminate(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     processing: Processing,
     reason: IsoReason,
@@ -52,7 +53,7 @@ def terminate(
     collect_added_charges(books, block, identifier)
 
 
-def end_fail(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def end_fail(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Take a trade out of the queue before it is cancelled or replaced. The penalties of its past days stand."""
     if block.has(Gate.PENALTIES_BY_DATE):
         keep_past_penalties(books, block, identifier, row)
@@ -61,7 +62,7 @@ def end_fail(books: Books, block: BlockContext, identifier: bytes, row: Instruct
 
 def close(
     books: Books,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     processing: Processing,
     reason: IsoReason,

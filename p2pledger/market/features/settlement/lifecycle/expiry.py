@@ -16,6 +16,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     Matched,
     Processing,
+    TradeId,
     put_instruction,
     with_due,
 )
@@ -41,28 +42,31 @@ def with_expiry(books: Books, block: BlockContext, identifier: bytes, row: Instr
 
 def time_out_unaffirmed(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: cancels a venue's instruction that still lacks an affirmation. The cost is the number of legs."""
-    row = books.row(InstructionRow, reference)
+    identifier = TradeId(reference)
+    row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open or row.affirmed == row.participants:
         return 1
     if not 0 < row.entry.time_ms <= block.time_ms - MAX_UNMATCHED_DAYS * DAY_MS:
         return 1  # It reuses the identifier of a retired instruction.
-    terminate(books, block, reference, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
+    terminate(books, block, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not affirmed in time")
     return row.leg_count
 
 
 def time_out_unmatched(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends an instruction that has stayed unmatched for too long. The cost is the number of legs."""
-    row = books.row(InstructionRow, reference)
+    identifier = TradeId(reference)
+    row = books.row(InstructionRow, identifier)
     if row is None or not row.is_open or row.matched is Matched.MATCHED:
         return 1
-    close_unmatched(books, block, reference, row)
+    close_unmatched(books, block, identifier, row)
     return max(1, row.legs_there)
 
 
 def expire_instruction(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: cancels an instruction that is not matched in time, or rejects one that lacks legs."""
-    row = books.row(InstructionRow, reference)
-    if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, block, reference, row):
+    identifier = TradeId(reference)
+    row = books.row(InstructionRow, identifier)
+    if row is None or not row.is_open or row.matched is Matched.MATCHED or has_more_time(books, block, identifier, row):
         return 1
     if block.has(Gate.NO_FAULT_NO_PENALTY):
         # A late first run has noted its own delay, which may have been a backlog.
@@ -72,13 +76,13 @@ def expire_instruction(books: Books, block: BlockContext, reference: bytes) -> i
         # This block may have been proposed during an outage. Only the time of the next one shows that.
         if later.expires_ms >= block.time_ms or row.due_ms == row.expires_ms + 1:
             due_ms = max(later.expires_ms, block.time_ms) + 1
-            put_instruction(books, reference, with_due(books, reference, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
+            put_instruction(books, identifier, with_due(books, identifier, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
             return 1
-    close_unmatched(books, block, reference, row)
+    close_unmatched(books, block, identifier, row)
     return max(1, row.legs_there) if block.has(Gate.UNMATCHED_WAIT_IS_LIMITED) else 1
 
 
-def close_unmatched(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def close_unmatched(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """End an instruction whose time to be completed and matched is over."""
     if row.processing is Processing.PENDING:
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.LATE)

@@ -11,6 +11,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
     Settlement,
+    TradeId,
     affirmation_key,
     participants_of,
     put_instruction,
@@ -28,7 +29,7 @@ from p2pledger.primitives.frozen_records import replace
 
 
 def set_hold(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes, *, on: bool
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, account: bytes, *, on: bool
 ) -> None:
     """Set or release a participant's hold on a principal instruction."""
     affirmation = require_participant(books, identifier, account)
@@ -60,7 +61,7 @@ def holders_of_firm(books: Books, identifier: bytes, account: bytes) -> list[byt
 
 
 def pass_holds(
-    books: Books, block: BlockContext, side: bytes, sender: bytes, trade: bytes, *, is_conflicting: bool = False
+    books: Books, block: BlockContext, side: bytes, sender: bytes, trade: TradeId, *, is_conflicting: bool = False
 ) -> None:
     """Copy the holds that a firm has put on its side to the side's trade, unless that has settled.
 
@@ -85,7 +86,9 @@ def pass_holds(
 
 def take_back_holds(books: Books, block: BlockContext, side: bytes, trade: bytes) -> None:
     """Release the holds that a conflicting side has passed to a trade, if it has one, and so to its allocations."""
-    for identifier in (trade, *allocations_of(books, trade)) if trade else ():
+    if not trade:
+        return
+    for identifier in (TradeId(trade), *allocations_of(books, trade)):
         for account, affirmation in list(participants_of(books, identifier)):
             row = require_instruction(books, identifier) if affirmation.held_for == side else None
             if row and row.is_open and row.due_kind != DueKind.CYCLE:

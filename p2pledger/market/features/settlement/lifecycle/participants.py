@@ -19,6 +19,7 @@ from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
+    TradeId,
     accounts_in,
     affirmation_key,
     legs_of,
@@ -44,7 +45,7 @@ def with_participant(
 
 
 def carry(
-    books: Books, identifier: bytes, row: InstructionRow, account: bytes, affirmation: AffirmationRow
+    books: Books, identifier: TradeId, row: InstructionRow, account: bytes, affirmation: AffirmationRow
 ) -> InstructionRow:
     """Add an affirmation and a hold to those that an account has in an instruction. Return its row, unwritten."""
     row = with_participant(books, identifier, row, account, affirmed=False)
@@ -84,7 +85,7 @@ def require_able_to_trade(books: Books, block: BlockContext, identifier: bytes, 
         raise Refused(Reason.BAD_NETTING, IN_DEFAULT)
 
 
-def read_converting_assets(books: Books, identifier: bytes) -> None:
+def read_converting_assets(books: Books, identifier: TradeId) -> None:
     """Read an instruction's assets while a reorganisation is converting any register.
 
     Reading an asset that is being converted refuses the operation, so no rule sees a half-converted instruction.

@@ -23,6 +23,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
     Situation,
+    TradeId,
     affirmation_key,
     participants_of,
     require_instruction,
@@ -56,7 +57,7 @@ def can_be_resent(books: Books, identifier: bytes, row: InstructionRow) -> bool:
     return row.matched is Matched.UNMATCHED and rejection_of(books, identifier, row) is not None
 
 
-def reject(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
+def reject(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, account: bytes) -> None:
     """Cancel an instruction for one participant, or without one for the ledger. The others' sides become rejected."""
     sides = {each: require_instruction(books, each) for each in (identifier, *row.followers)}
     reason = IsoReason.CANI if account else IsoReason.CANS
@@ -81,7 +82,7 @@ def _keep_until(books: Books, identifier: bytes, side: InstructionRow, deadline_
     schedule(books, deadline_ms + 1, DueKind.REJECTION_EXPIRY, identifier)
 
 
-def _unlink(books: Books, block: BlockContext, identifier: bytes, principal: bytes) -> InstructionRow:
+def _unlink(books: Books, block: BlockContext, identifier: bytes, principal: TradeId) -> InstructionRow:
     """Detach a side from its cancelled trade, with its firm's hold. Return its row."""
     trade, side = require_instruction(books, principal), require_instruction(books, identifier)
     links = b"".join(each for each in trade.followers if each not in (identifier, trade.pair))

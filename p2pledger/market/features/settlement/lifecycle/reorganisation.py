@@ -46,6 +46,7 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Processing,
     Settlement,
+    TradeId,
     legs_of,
     participants_of,
 )
@@ -68,10 +69,10 @@ _Amounts = Counter[tuple[bytes, bytes]]
 
 def _follow_leg(books: Books, block: BlockContext, change: Change, key: bytes, leg: LegRow) -> None:
     """Transform or cancel an instruction at the first of its legs in the asset."""
-    identifier = key[:32]
-    row = books.row(InstructionRow, identifier)
+    row = books.row(InstructionRow, key[:32])
     if leg.asset != change.asset or row is None or not row.is_open or not row.is_principal:
         return
+    identifier = TradeId(key[:32])
     if change.is_skipped(books, InstructionRow, identifier):
         return
     change.skip(books, InstructionRow, identifier)
@@ -107,14 +108,14 @@ def _follow_leg(books: Books, block: BlockContext, change: Change, key: bytes, l
     _try_again(books, block, identifier, row)
 
 
-def _try_again(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _try_again(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     if row.settlement is Settlement.FAILING:
         retry_released(books, block, identifier, row)
     requeue(books, block, identifier)
 
 
 def _release_bonus(
-    books: Books, block: BlockContext, change: Change, identifier: bytes, legs: Sequence[LegRow]
+    books: Books, block: BlockContext, change: Change, identifier: TradeId, legs: Sequence[LegRow]
 ) -> None:
     """Return to its deliverers the bonus that the reserved units of a locked ex trade have received."""
     spot, reserved = Spot(Bucket.SETTLING, identifier), _Amounts()
@@ -125,7 +126,7 @@ def _release_bonus(
             _release(books, block, deliverer, asset, spot, max(0, amount - reserved[deliverer, asset]))
 
 
-def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:
+def _is_buyer_failing(books: Books, identifier: TradeId, row: InstructionRow, sellers: set[bytes]) -> bool:
     """Return whether the trade fails for lack of money or by the buyer's hold.
 
     The buyer then bears the loss if rights lapse.
@@ -145,7 +146,7 @@ def _follow_lock(
     books: Books,
     block: BlockContext,
     change: Change,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     legs: Sequence[LegRow],
     outturns: dict[int, dict[bytes, int]],
@@ -212,7 +213,7 @@ def _release(books: Books, block: BlockContext, account: bytes, asset: bytes, sp
         force(books, block, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
 
 
-def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequence[LegRow], change: Change) -> None:
+def _scale_parts(books: Books, identifier: TradeId, row: InstructionRow, old: Sequence[LegRow], change: Change) -> None:
     """Scale the sides' minimum quantities for this trade."""
     ratio = change.kept or next((part.ratio for part in change.parts), Fraction(1))
     for account in dict.fromkeys(side for leg in old for side in (leg.giver, leg.taker)):

@@ -3,7 +3,13 @@
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, put_instruction, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    TradeId,
+    put_instruction,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.unusual import note_change
@@ -13,7 +19,7 @@ from p2pledger.primitives.frozen_records import replace
 
 
 def wait_for_counterpart(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, neighbour: tuple[bytes, str] | None
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, neighbour: tuple[bytes, str] | None
 ) -> None:
     """Write an instruction that stays unmatched. It and its nearest ``neighbour`` get the reason why they differ."""
     reason = IsoReason.CMIS

@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     Processing,
     Situation,
+    TradeId,
     legs_of,
     principal_of,
     require_instruction,
@@ -39,7 +40,7 @@ from p2pledger.primitives.reasons import Reason
 
 
 def match_affirmed(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, is_separate: bool
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, is_separate: bool
 ) -> None:
     """Match an instruction that its counterparty has affirmed.
 
@@ -67,25 +68,29 @@ def match_affirmed(
     match_instruction(books, block, identifier, row, row.counterparty)
 
 
-def supersede(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, own: bytes) -> InstructionRow:
+def supersede(
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, own: bytes
+) -> InstructionRow:
     """Cancel the counterparty's own side. Return the affirmed row, which takes over its holds and choices of parts."""
     own_row = require_instruction(books, own)
     for account in (row.by, row.counterparty):
         row = carry(books, identifier, row, account, require_participant(books, own, account))
         if books.row(PartialConsent, PartialConsent.key(account, identifier)) is None:
             pass_consent(books, own, own_row, account, identifier, account)
-    terminate(books, block, own, own_row, Processing.CANCELLED, IsoReason.CANI, Situation.SUPERSEDED)
+    terminate(books, block, TradeId(own), own_row, Processing.CANCELLED, IsoReason.CANI, Situation.SUPERSEDED)
     return row
 
 
-def require_affirmable(books: Books, identifier: bytes, row: InstructionRow) -> None:
+def require_affirmable(books: Books, identifier: TradeId, row: InstructionRow) -> None:
     """Refuse an instruction that is older than a reorganisation of its security, or that conflicts with a trade."""
     require_present_units(books, (leg.asset for leg in legs_of(books, identifier)), row.trade_day)
     if row.conflict:
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"it differs from its trade {row.conflict.hex()[:16]}")
 
 
-def require_unbooked(books: Books, block: BlockContext, key: TradeKey, identifier: bytes, side: InstructionRow) -> None:
+def require_unbooked(
+    books: Books, block: BlockContext, key: TradeKey, identifier: TradeId, side: InstructionRow
+) -> None:
     """Refuse a side whose common reference names a trade that its counterparty has already."""
     others = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
     if trade := booked_trade(books, key, side.counterparty, others):
@@ -108,7 +113,7 @@ def booked_trade(books: Books, key: TradeKey, account: bytes, sides: Iterable[by
     return b""
 
 
-def require_same_trade(books: Books, identifier: bytes, row: InstructionRow, own: bytes, differing: set[str]) -> None:
+def require_same_trade(books: Books, identifier: TradeId, row: InstructionRow, own: bytes, differing: set[str]) -> None:
     """Refuse to pair different common references, or to take an instruction of other accounts for the same trade."""
     own_row = require_instruction(books, own)
     has_other_reference = "reference" in differing and (row.is_side or own_row.is_side)

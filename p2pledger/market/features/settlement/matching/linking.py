@@ -152,7 +152,7 @@ def pass_consents(books: Books, key: TradeKey, identifier: bytes, side: Instruct
 
 
 def with_affirmation(
-    books: Books, block: BlockContext, identifier: bytes, trade: InstructionRow, account: bytes
+    books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow, account: bytes
 ) -> InstructionRow:
     """Affirm a matched trade for an account, unless it has affirmed. Return the trade's row, unwritten."""
     affirmation = require_participant(books, identifier, account)

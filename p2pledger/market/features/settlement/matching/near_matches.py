@@ -23,7 +23,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.features.settlement.rows import InstructionRow, Processing, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, Processing, TradeId, legs_of
 from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.repeats import has_terms, settled_in_parts
 from p2pledger.market.features.settlement.search.statements import statement_of
@@ -116,7 +116,7 @@ def affirmed_rivals(books: Books, statement: Statement) -> dict[bytes, Instructi
 
 
 def find_own_side(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, statement: Statement
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, statement: Statement
 ) -> Side | None:
     """Return the counterparty's own instruction of a trade that it affirms, if it has one.
 
@@ -163,7 +163,7 @@ def find_own_side(
     return None
 
 
-def record_affirmed(books: Books, identifier: bytes, row: InstructionRow, statement: Statement) -> None:
+def record_affirmed(books: Books, identifier: TradeId, row: InstructionRow, statement: Statement) -> None:
     """Make an instruction that its counterparty has affirmed a rival of the counterparty's instructions."""
     key = AffirmedSides.key(group := rival_group(statement))
     if (record := books.row(AffirmedSides, key)) is None:

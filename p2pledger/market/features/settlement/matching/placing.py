@@ -73,7 +73,13 @@ _OBSTACLES: Final = (Reason.OVER_LIMIT, Reason.NOT_MATCHED, Reason.BAD_NETTING)
 
 
 def place_instruction(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, last: bytes = b"", *, is_new: bool = True
+    books: Books,
+    block: BlockContext,
+    identifier: TradeId,
+    row: InstructionRow,
+    last: bytes = b"",
+    *,
+    is_new: bool = True,
 ) -> None:
     """Link, pair or list an instruction that is in no index yet, and write its row.
 
@@ -249,7 +255,7 @@ def _set_aside_if_barred(books: Books, block: BlockContext, waiting: TradeRecord
     return True
 
 
-def withdraw(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def withdraw(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Take an unmatched instruction out of all indexes and conflicts, to place it again. Return its row, unwritten."""
     if row.counterparty:
         stop_waiting(books, identifier, row)
@@ -276,7 +282,7 @@ def offer_trade(books: Books, block: BlockContext, identifier: bytes, trade: byt
     _attach_to_trade(books, block, key, record_of(books, side, row), decision, is_new=False)
 
 
-def with_own_affirmations(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_own_affirmations(books: Books, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Affirm for the deliverers that have the sender's keys. A counterparty always agrees for itself."""
     if row.participants == 2:
         return row

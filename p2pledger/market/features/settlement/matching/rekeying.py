@@ -18,7 +18,13 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
-from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Processing, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    IsoReason,
+    Processing,
+    TradeId,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.search.firms import write_labels
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.timing.outages import has_unwatched_rules
@@ -61,7 +67,7 @@ _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
 _ALL: Final = bytes(32)
 
 
-type Rekey = Callable[[Books, BlockContext, bytes, InstructionRow, bool], int]
+type Rekey = Callable[[Books, BlockContext, TradeId, InstructionRow, bool], int]
 """``_rekey``, or its frozen predecessor."""
 
 
@@ -93,7 +99,7 @@ def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) 
     schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
 
 
-def _rekey(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, only_lists: bool) -> int:
+def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, only_lists: bool) -> int:
     """Place a waiting instruction again, or list a trade and offer it to its sides. Return the cost."""
     if row.is_unmatched and row.is_bilateral and not row.conflict and not only_lists:
         _place_waiting(books, block, identifier, row)
@@ -126,15 +132,16 @@ def rekey_instructions(books: Books, block: BlockContext, reference: bytes, reke
 
 def place_again(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: places an instruction that could not proceed. The cost is its legs and the work of searches."""
-    row = books.row(InstructionRow, reference)
+    identifier = TradeId(reference)
+    row = books.row(InstructionRow, identifier)
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
     block = _with_own_meter(block)
-    refusal = _place_waiting(books, block, reference, row)
+    refusal = _place_waiting(books, block, identifier, row)
     if refusal and refusal.reason in _FINAL and row.origin is Origin.VENUE and not row.conflict:
-        terminate(books, block, reference, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
+        terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
     elif refusal:
-        retry_later(books, block, record_of(books, reference, row))
+        retry_later(books, block, record_of(books, identifier, row))
     return row.leg_count + block.effort.work // SCHEDULED_TASK_WORK
 
 
@@ -144,7 +151,7 @@ def _with_own_meter(block: BlockContext) -> BlockContext:
     return block
 
 
-def _place_waiting(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
+def _place_waiting(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> Refused | None:
     """Place an unmatched instruction again. If that is refused, it waits as before, and the refusal is returned."""
     mark = books.savepoint()
     try:
@@ -170,7 +177,7 @@ def _take_step(books: Books, block: BlockContext, reference: bytes, rekey: Rekey
         row = require_instruction(books, identifier)
         if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
             return 1
-        return rekey(books, block, identifier, row, only_lists)
+        return rekey(books, block, TradeId(identifier), row, only_lists)
 
     if reference == _ALL and position.is_in_matching:
         key = next((key for key, _ in books.rows(Statement, after=position.after or None)), b"")

@@ -14,6 +14,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
     Situation,
+    TradeId,
     require_instruction,
 )
 from p2pledger.market.features.settlement.search import match_index
@@ -26,7 +27,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.reasons import Reason
 
-type Join = Callable[[Books, BlockContext, bytes, InstructionRow, bytes], None]
+type Join = Callable[[Books, BlockContext, TradeId, InstructionRow, bytes], None]
 """``pair_waiting``, or its frozen predecessor."""
 
 
@@ -36,7 +37,8 @@ def continue_searches(books: Books, block: BlockContext, parties: bytes, join: J
     if first is None:
         return 1
     key, search = first
-    identifier, row = search.instruction, books.row(InstructionRow, search.instruction)
+    identifier = TradeId(search.instruction)
+    row = books.row(InstructionRow, identifier)
     rest, cost = None, 1
     if row is not None and row.is_open and row.matched is Matched.UNMATCHED and not row.conflict:
         statement = statement_of(books, identifier, row, with_accounts=block.has(Gate.PLACE_OF_TRADE))
@@ -55,7 +57,7 @@ def continue_searches(books: Books, block: BlockContext, parties: bytes, join: J
 def try_to_join(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     find: Callable[[], bytes | None],
     join: Join,
@@ -76,7 +78,7 @@ def try_to_join(
     return True
 
 
-def pair_waiting(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
+def pair_waiting(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, other: bytes) -> None:
     """Match two instructions that have both been waiting."""
     records = record_of(books, identifier, row), record_of(books, other, require_instruction(books, other))
     for record in records:

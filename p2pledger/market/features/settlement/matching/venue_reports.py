@@ -95,7 +95,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 
 def place_report(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, *, is_separate: bool = False
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, *, is_separate: bool = False
 ) -> None:
     """Act on the decision about a venue's complete instruction, and write its row.
 
@@ -229,7 +229,7 @@ def _try_to_link(books: Books, block: BlockContext, key: TradeKey, half: TradeRe
     return True
 
 
-def accept_report(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def accept_report(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Make a venue's instruction a trade.
 
     Standing authorities do not count if it moves only money. Depositories enable and disable venues only for
@@ -248,7 +248,7 @@ def accept_report(books: Books, block: BlockContext, identifier: bytes, row: Ins
 
 
 def without_authority(
-    books: Books, identifier: bytes, row: InstructionRow, *, only_revoked: bool = False
+    books: Books, identifier: TradeId, row: InstructionRow, *, only_revoked: bool = False
 ) -> InstructionRow:
     """Withdraw the automatic affirmations of a venue's instruction, and return its row."""
     for account, affirmation in list(participants_of(books, identifier)):
@@ -262,7 +262,7 @@ def _reject(books: Books, block: BlockContext, report: TradeRecord, rule: str) -
     terminate(books, block, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
 
 
-def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: bytes) -> None:
+def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeId) -> None:
     """Let a report wait in doubt, because it may repeat the firms' own ``trade``.
 
     That trade does not retire meanwhile. It holds back only this report, so a second equal report is a new trade.
@@ -315,7 +315,7 @@ def _pass_venue_to_allocations(books: Books, block: BlockContext, key: TradeKey,
 
 
 def _with_affirmations(
-    books: Books, block: BlockContext, source: TradeRecord, trade: bytes, agreed: Sequence[LegRow]
+    books: Books, block: BlockContext, source: TradeRecord, trade: TradeId, agreed: Sequence[LegRow]
 ) -> InstructionRow:
     """Copy the affirmations of ``source``, a report or a pair, to the open trade that stands for it from now on.
 
@@ -357,7 +357,9 @@ def _bar_to_charges(
     return ""
 
 
-def cancel_in_doubt(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, account: bytes) -> None:
+def cancel_in_doubt(
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, account: bytes
+) -> None:
     """Record that a firm takes a report in doubt for its own trade. Once both do, the report is linked to that."""
     key, affirmation = subject_of(books, identifier, row), dict(participants_of(books, identifier))
     if key is None or not key.bit_of(books, account):
@@ -377,7 +379,7 @@ def cancel_in_doubt(books: Books, block: BlockContext, identifier: bytes, row: I
         terminate(books, block, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
 
 
-def place_allocations(books: Books, block: BlockContext, block_trade: bytes, allocations: Sequence[bytes]) -> None:
+def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, allocations: Sequence[TradeId]) -> None:
     """List a block's allocations as trades that neither firm has booked, and offer them to the sides that name them.
 
     If the firms have matched an allocation already, their trade takes its place.

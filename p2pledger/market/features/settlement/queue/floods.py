@@ -39,7 +39,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     queued_trade,
 )
 from p2pledger.market.features.settlement.queue.turns import put_queue
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, with_due
 from p2pledger.market.features.settlement.timing.settings import open_day
 from p2pledger.market.features.settlement.trade.parts import may_allow_parts
 from p2pledger.market.holdings.backlog import backlog_of
@@ -57,7 +57,7 @@ FLOOD_SLOT_MS: Final = 250
 """The attempts of a small flood share slots, since a block for each costs about as much as the attempt."""
 
 
-def defer_in_flood(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def defer_in_flood(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """In a flood, put off the first attempt of a trade that is short, held or not agreed. Return whether it was."""
     if not _may_give_way(books, block, identifier, row):
         return False
@@ -75,7 +75,12 @@ def defer_in_flood(books: Books, block: BlockContext, identifier: bytes, row: In
 
 
 def defer_refused(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, reason: Reason, unfunded_leg: int | None
+    books: Books,
+    block: BlockContext,
+    identifier: TradeId,
+    row: InstructionRow,
+    reason: Reason,
+    unfunded_leg: int | None,
 ) -> bool:
     """In a flood, put off a first attempt that a rule has just refused. Return whether it was.
 
@@ -100,14 +105,14 @@ def defer_refused(
     return True
 
 
-def _may_give_way(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _may_give_way(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     if row.due_kind != DueKind.SETTLE or row.is_locked or not _is_busy(books, block) or queued_trade(books, identifier):
         return False
     calendar = require_calendar(books, row.calendar)
     return block.time_ms + 2 * FLOOD_SPREAD_MS <= calendar.cut_off_ms(calendar.day_of(row.due_ms))
 
 
-def _reschedule(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, spread_ms: int) -> None:
+def _reschedule(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, spread_ms: int) -> None:
     delay_ms = int.from_bytes(identifier[:2]) % max(1, spread_ms)
     if spread_ms < FLOOD_SPREAD_MS:
         delay_ms -= delay_ms % FLOOD_SLOT_MS
@@ -122,13 +127,13 @@ def _is_busy(books: Books, block: BlockContext) -> bool:
     return len(tasks) == FLOOD_TASKS and int.from_bytes(tasks[-1][0][:8]) <= block.time_ms
 
 
-def _short_leg(books: Books, identifier: bytes, row: InstructionRow) -> LegRow | None:
+def _short_leg(books: Books, identifier: TradeId, row: InstructionRow) -> LegRow | None:
     legs = legs_to_fund(legs_of(books, identifier)).values()
     short = next((x for x in legs if free_units(books, x.asset + x.giver) < x.amount), None)
     return None if short is None or committed_to(books, identifier, row) else short
 
 
-def _count_for_firm(books: Books, block: BlockContext, identifier: bytes, account: bytes) -> int:
+def _count_for_firm(books: Books, block: BlockContext, identifier: TradeId, account: bytes) -> int:
     """Add a trade to the deferred attempts of an account's firm. Return the period over which those are spread."""
     firm = holder_of(books, account)
     earlier = books.scan_stored(Table.FAILS, DeferredAttempt.prefix(firm), None, FLOOD_SPREAD_MS // FLOOD_STEP_MS)
@@ -138,7 +143,7 @@ def _count_for_firm(books: Books, block: BlockContext, identifier: bytes, accoun
 
 
 def _list_under_holding(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, leg: LegRow, *, is_frozen: bool = False
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, leg: LegRow, *, is_frozen: bool = False
 ) -> None:
     """List a trade under a short leg's holding. If a part may be covered, the end of the block gives that a turn."""
     holding = leg.asset + leg.giver

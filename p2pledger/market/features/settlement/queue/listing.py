@@ -55,7 +55,7 @@ from p2pledger.market.features.settlement.queue.turns import (
     schedule_turn,
     without_turn,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.timing.settings import fail_rules_of, next_attempt_ms, open_day
 from p2pledger.market.features.settlement.trade.obstacles import Obstacle, ObstacleKind, put_obstacle
 from p2pledger.market.features.settlement.trade.parts import may_allow_parts, smallest_part
@@ -130,7 +130,9 @@ def paced_review_ms(books: Books, calendar: CalendarRow, review_ms: int) -> int:
     return before_cut_off_ms(calendar, review_ms, free_slot_ms(books, review_ms, DueKind.RECYCLE))
 
 
-def enqueue_fail(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle) -> int:
+def enqueue_fail(
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, obstacle: Obstacle
+) -> int:
     """List a trade under its obstacle, and return the time of its review."""
     calendar = require_calendar(books, row.calendar)
     review_ms = next_review_ms(books, calendar, row, block.time_ms, is_daily=obstacle.cause is not ObstacleKind.RULE)
@@ -144,7 +146,7 @@ def enqueue_fail(books: Books, block: BlockContext, identifier: bytes, row: Inst
 
 
 def _wait_for_cure(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, obstacle: Obstacle, *, is_served: bool
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, obstacle: Obstacle, *, is_served: bool
 ) -> None:
     legs = legs_of(books, identifier)
     depends_on_rule = True
@@ -163,7 +165,7 @@ def _wait_for_cure(
 
 
 def _wait_for_units(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow], short: LegRow
 ) -> bool:
     """List a trade that is short. Return whether a change of the rules could cure it too."""
     owed, first = deliveries_of(legs), short.asset + short.giver
@@ -190,7 +192,7 @@ def _wait_for_units(
 
 
 def expect_receipts(
-    books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow], lacking: Sequence[bytes]
+    books: Books, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow], lacking: Sequence[bytes]
 ) -> None:
     """List a real-time trade under the holdings that it could fund in a group (``gridlock.py``)."""
     if len(legs) <= MAX_HOLDINGS and require_calendar(books, row.calendar).real_time:
@@ -199,7 +201,7 @@ def expect_receipts(
         add_entries(books, identifier, dict.fromkeys(keys, ExpectedReceipt(identifier)))
 
 
-def _wait_for_room(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def _wait_for_room(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """List a trade for the pass over caps."""
     add_entries(books, identifier, {WaitForRoom.key(seniority(identifier, row)): WaitForRoom(identifier)})
     _complete_pass_at_cut_off(books, block, row, DueKind.REQUEUE_CAPPED)
@@ -221,7 +223,7 @@ def _wait_for_permission(books: Books, block: BlockContext, calendar: CalendarRo
         schedule(books, next_ms, DueKind.REQUEUE_BLOCKED, PERMISSION_CHANGES)
 
 
-def wait_for_rule(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def wait_for_rule(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Have a trade tried again after a change of the rules, before newer trades take its units."""
     key = WaitForRule.key(seniority(identifier, row))
     if books.row(WaitForRule, key) is not None:
@@ -231,7 +233,7 @@ def wait_for_rule(books: Books, block: BlockContext, identifier: bytes, row: Ins
         list_stopped_deliveries(books, identifier, block.time_ms.to_bytes(8))
 
 
-def list_stopped_deliveries(books: Books, identifier: bytes, attempt_time: bytes) -> None:
+def list_stopped_deliveries(books: Books, identifier: TradeId, attempt_time: bytes) -> None:
     """Keep a trade's rank in its holdings while it is not served."""
     entries: dict[bytes, PartRow] = {}
     for holding, units in islice(deliveries_of(legs_of(books, identifier)).items(), MAX_HOLDINGS):
@@ -247,7 +249,7 @@ def _add_stopped_units(books: Books, holding: bytes, change: int) -> None:
 
 
 def wait_on(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, balances: Mapping[bytes, int]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, balances: Mapping[bytes, int]
 ) -> None:
     """Have a queued trade tried in its turn, once any of these holdings has the given free balance."""
     for holding, needed in islice(balances.items(), MAX_HOLDINGS):
@@ -290,7 +292,7 @@ def _note_entry(books: Books, block: BlockContext, holding: bytes, key: bytes, e
         put_queue(books, holding, queue)
 
 
-def add_entries(books: Books, identifier: bytes, entries: Mapping[bytes, PartRow]) -> None:
+def add_entries(books: Books, identifier: TradeId, entries: Mapping[bytes, PartRow]) -> None:
     for key, entry in entries.items():
         books.put(type(entry), key, entry)
     queued = queued_trade(books, identifier) or QueuedTrade()
@@ -298,7 +300,7 @@ def add_entries(books: Books, identifier: bytes, entries: Mapping[bytes, PartRow
     books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, entries=keys))
 
 
-def clear_entries(books: Books, identifier: bytes, from_ms: int = 0) -> QueuedTrade:
+def clear_entries(books: Books, identifier: TradeId, from_ms: int = 0) -> QueuedTrade:
     """Take a trade off all lists, and write and return its row. A ``from_ms`` replaces the row's."""
     queued = queued_trade(books, identifier) or QueuedTrade()
     for key in queued.entries:
@@ -320,7 +322,7 @@ def _delete_if_empty(books: Books, holding: bytes) -> None:
         books.put(HoldingQueue, HoldingQueue.key(holding), None)
 
 
-def enqueue(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def enqueue(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Have an agreed trade tried in its turn, whatever it has waited on. No first attempt is brought forward."""
     queued = queued_trade(books, identifier)
     if row.due_kind == DueKind.SETTLE or queued is None:
@@ -332,13 +334,13 @@ def enqueue(books: Books, block: BlockContext, identifier: bytes, row: Instructi
         list_stopped_deliveries(books, identifier, PAUSED)
 
 
-def requeue(books: Books, block: BlockContext, identifier: bytes) -> None:
+def requeue(books: Books, block: BlockContext, identifier: TradeId) -> None:
     """Have a trade tried again if it is queued, because its obstacle may have changed."""
     if block.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
         enqueue(books, block, identifier, require_instruction(books, identifier))
 
 
-def requeue_rest(books: Books, block: BlockContext, identifier: bytes, delivery: LegRow) -> None:
+def requeue_rest(books: Books, block: BlockContext, identifier: TradeId, delivery: LegRow) -> None:
     """Requeue a trade after a participant has settled a part of it.
 
     Without real time or rules for fails, programs choose several parts in turn. So a rest whose deliverer is short
@@ -356,7 +358,7 @@ def requeue_rest(books: Books, block: BlockContext, identifier: bytes, delivery:
         enqueue(books, block, identifier, row)
 
 
-def leave_queue(books: Books, block: BlockContext, identifier: bytes) -> None:
+def leave_queue(books: Books, block: BlockContext, identifier: TradeId) -> None:
     """Forget a trade that is locked, settled or cancelled."""
     if block.has(Gate.SETTLEMENT_QUEUE) and queued_trade(books, identifier) is not None:
         clear_entries(books, identifier)

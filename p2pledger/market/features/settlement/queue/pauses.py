@@ -32,7 +32,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     queued_trade,
 )
 from p2pledger.market.features.settlement.queue.stopped import debited_holdings, is_short_for_stopped
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.timing.settings import open_day
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.holdings.pacing import PAGE_ROWS
@@ -43,7 +43,7 @@ UNPACED_PARTS: Final = 16
 PAUSE_STEP_MS: Final = 1_000
 
 
-def pause_after_part(books: Books, block: BlockContext, identifier: bytes) -> None:
+def pause_after_part(books: Books, block: BlockContext, identifier: TradeId) -> None:
     """Put off the next attempt of a failing trade that has just had a part, if it has had many."""
     steps = (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts - UNPACED_PARTS + 1
     if steps <= 0 or queued_trade(books, identifier) is None:
@@ -62,7 +62,7 @@ def pause_after_part(books: Books, block: BlockContext, identifier: bytes) -> No
         list_stopped_deliveries(books, identifier, PAUSED)
 
 
-def _wait_for_whole_rest(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _wait_for_whole_rest(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """Have a trade tried again as soon as its first short holding covers all of it. Return False if none is short."""
     for holding, needed in free_units_needed(books, identifier, row).items():
         if free_units(books, holding) < needed:
@@ -73,7 +73,7 @@ def _wait_for_whole_rest(books: Books, block: BlockContext, identifier: bytes, r
 
 
 def overtaken_pauses(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, queued: QueuedTrade
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, queued: QueuedTrade
 ) -> dict[bytes, int]:
     """Return the holdings in which this task has taken units that a paused, better-ranked trade needs.
 
@@ -84,7 +84,7 @@ def overtaken_pauses(
 
 
 def _pause_ahead_ms(
-    books: Books, block: BlockContext, holding: bytes, identifier: bytes, row: InstructionRow, queued: QueuedTrade
+    books: Books, block: BlockContext, holding: bytes, identifier: TradeId, row: InstructionRow, queued: QueuedTrade
 ) -> int:
     """Return the end of the last pause among the trades that rank before this one in a holding; 0 if none is paused.
 

@@ -45,7 +45,7 @@ from p2pledger.market.features.settlement.queue.turns import (
     schedule_turn,
     without_turn,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.timing.outages import as_of_cut_off
 from p2pledger.market.features.settlement.trade.parts import may_allow_parts
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -106,7 +106,7 @@ def find_head(books: Books, block: BlockContext, holding: bytes) -> Search:
 
 
 def gives_way(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, debits: Mapping[bytes, int]
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, debits: Mapping[bytes, int]
 ) -> bool:
     """Make a queued trade wait if better-ranked trades need units that it would take. Return whether it waits.
 
@@ -132,7 +132,7 @@ def gives_way(
 def _displaces(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     debits: Mapping[bytes, int],
     holding: bytes,
     ahead: Sequence[WaitByRank],
@@ -167,7 +167,7 @@ def _may_settle(books: Books, identifier: bytes, row: InstructionRow, owed: Mapp
     return all(may_allow_parts(books, each[16:]) for each in short) or bool(committed_to(books, identifier, row))
 
 
-def _wins_scarce_units(books: Books, identifier: bytes, rival: bytes, scarce: Sequence[bytes]) -> bool:
+def _wins_scarce_units(books: Books, identifier: TradeId, rival: bytes, scarce: Sequence[bytes]) -> bool:
     """Return whether a trade ranks before a rival in the holdings that cannot cover both. Age breaks a conflict."""
     own, other = (
         (each, require_instruction(books, each), queued_trade(books, each) or QueuedTrade())
@@ -237,6 +237,6 @@ def _take_step(books: Books, block: BlockContext, search: Search) -> None:
         schedule_turn(books, holding, queue, queue.due_ms, (block.time_ms // TURN_MS + 1) * TURN_MS)
     if head is not None:
         retry_ms = queue.due_ms - 1  # It must precede the next step.
-        queued = clear_entries(books, head.instruction)
+        queued = clear_entries(books, TradeId(head.instruction))
         books.put(QueuedTrade, QueuedTrade.key(head.instruction), replace(queued, retry_ms=retry_ms))
         schedule(books, retry_ms, DueKind.RETRY_QUEUED, head.instruction)

@@ -23,7 +23,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     queued_trade,
     stopped_units,
 )
-from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.rows import TradeId, require_instruction
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Movement
@@ -34,7 +34,7 @@ RECHECK_MS: Final = 60_000
 """A rule may also end by time alone, so the start of each minute counts as a change."""
 
 
-def recheck_before_ms(books: Books, block: BlockContext, identifier: bytes) -> int:
+def recheck_before_ms(books: Books, block: BlockContext, identifier: TradeId) -> int:
     """Return a time. Stopped trades that were last tried before it get another attempt before this trade takes units.
 
     A rule that stopped an older trade may have changed since. The time is therefore that of the last change of the
@@ -73,7 +73,7 @@ def requeue_untried(books: Books, block: BlockContext, holdings: Sequence[bytes]
     for holding in holdings:
         for identifier in _untried(books, holding, before_ms, PAGE_ROWS):
             row = require_instruction(books, identifier)
-            enqueue(books, block, identifier, row)
+            enqueue(books, block, TradeId(identifier), row)
             cost += row.leg_count
             if cost >= 2 * PAGE_ROWS:
                 return cost

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     LegRow,
+    TradeId,
     affirmation_key,
     leg_key,
     legs_of,
@@ -68,7 +69,7 @@ def legs_by_firm(row: InstructionRow, legs: Sequence[LegRow]) -> Sequence[LegRow
     ]
 
 
-def write_labels(books: Books, identifier: bytes, row: InstructionRow) -> None:
+def write_labels(books: Books, identifier: TradeId, row: InstructionRow) -> None:
     """Mark the charges among a complete instruction's legs."""
     legs = legs_of(books, identifier)
     for index, leg in enumerate(label_charges(books, legs, row.place_of_trade)):
@@ -76,7 +77,7 @@ def write_labels(books: Books, identifier: bytes, row: InstructionRow) -> None:
             books.put(LegRow, leg_key(identifier, index), leg)
 
 
-def with_clients(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_clients(books: Books, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Return a bilateral instruction's row with the clients that it states for the other firm, unwritten."""
     if not row.firms:
         return replace(row, clients=b"")

@@ -28,7 +28,7 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.rows import TradeId, require_instruction
 from p2pledger.market.features.settlement.search.terms import (
     MATCHING_FIELDS,
     MAX_COUNTERPARTS,
@@ -124,7 +124,7 @@ def keys_of(identifier: bytes, statement: Statement) -> list[bytes]:
     return [head + reference + tail for reference in references]
 
 
-def add(books: Books, identifier: bytes, statement: Statement) -> None:
+def add(books: Books, identifier: TradeId, statement: Statement) -> None:
     for key in keys_of(identifier, statement):
         books.put(Statement, key, statement)
 
@@ -143,7 +143,7 @@ def _groups(mine: Statement) -> tuple[bytes, bytes]:
 def take_counterpart(
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     mine: Statement,
     sender: bytes = b"",
     *,
@@ -191,7 +191,7 @@ def _most_specific(books: Books, mine: Statement, found: bytes, statement: State
     return found
 
 
-def continue_search(books: Books, block: BlockContext, identifier: bytes, mine: Statement) -> None:
+def continue_search(books: Books, block: BlockContext, identifier: TradeId, mine: Statement) -> None:
     """Leave an instruction's search to a scheduled task."""
     parties = mine.parties_digest()
     if not any(books.rows(Search, Search.prefix(parties))):

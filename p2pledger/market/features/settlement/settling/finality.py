@@ -109,7 +109,7 @@ def settle_part(
     require_ready(block, row)
     # A limit on the size of a trade applies to the whole trade, not to the part.
     validate_senders(books, block, identifier, row, trade.legs)
-    part = TradeId(cut_off_part(books, identifier, row, trade, quantity))
+    part = cut_off_part(books, identifier, row, trade, quantity)
     books.report_entries.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
     settle_instruction(books, block, part, require_instruction(books, part), operation)
     note_part(books, block, identifier, row)

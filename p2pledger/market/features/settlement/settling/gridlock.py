@@ -51,7 +51,7 @@ _MAX_GROUPS: Final = 3
 """The most groups that one search tries. Each leaves out the trade that stopped the one before."""
 
 
-def resolve_gridlock(books: Books, block: BlockContext, identifier: bytes, due_ms: int) -> int:
+def resolve_gridlock(books: Books, block: BlockContext, identifier: TradeId, due_ms: int) -> int:
     """Settle a trade that has just failed together with those that fund it, if possible. Return the cost."""
     queued = queued_trade(books, identifier) or QueuedTrade()
     lacking = [key[1:49] for key in queued.entries if key[0] == WaitByRank.kind]
@@ -92,7 +92,7 @@ def resolve_gridlock(books: Books, block: BlockContext, identifier: bytes, due_m
     return cost
 
 
-def _wait_for_shortfalls(books: Books, block: BlockContext, identifier: bytes, shortfalls: _Shortfalls) -> None:
+def _wait_for_shortfalls(books: Books, block: BlockContext, identifier: TradeId, shortfalls: _Shortfalls) -> None:
     row = require_instruction(books, identifier)
     balances = {asset + who: free_units(books, asset + who) + units for (who, asset), units in shortfalls.items()}
     wait_on(books, block, identifier, row, balances)

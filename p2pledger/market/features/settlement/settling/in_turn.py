@@ -72,7 +72,7 @@ def settle_in_turn(settle: Handler, books: Books, block: BlockContext, reference
     return _attempt_unless_overtaking(attempt, books, block, identifier, row, row.due_ms)
 
 
-def _join_queue_if_contended(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def _join_queue_if_contended(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """Queue a ready trade in an open market, if a waiting trade might settle from the same holding now.
 
     Return whether it has joined. The queue then decides which of them is first.
@@ -90,7 +90,7 @@ def _join_queue_if_contended(books: Books, block: BlockContext, identifier: byte
 
 
 def _wait_in_place_of_task(
-    books: Books, block: BlockContext, identifier: bytes, row: InstructionRow, holdings: Sequence[bytes], now_ms: int
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, holdings: Sequence[bytes], now_ms: int
 ) -> None:
     """List a trade whose own task is due in these holdings' queues, which are served next. Schedule its review."""
     calendar = require_calendar(books, row.calendar)
@@ -108,37 +108,38 @@ def retry_queued(
     settle: Handler, retry_netted: RetryNetted, books: Books, block: BlockContext, reference: bytes
 ) -> int:
     """Scheduled task: tries a trade whose turn has come, as if its own task were due. The cost is that task's."""
-    if (queued := queued_trade(books, reference)) is None:
+    identifier = TradeId(reference)
+    if (queued := queued_trade(books, identifier)) is None:
         return 1
-    clear_entries(books, reference)
-    row, due_ms = require_instruction(books, reference), queued.retry_ms + 1
+    clear_entries(books, identifier)
+    row, due_ms = require_instruction(books, identifier), queued.retry_ms + 1
     if row.due_kind == DueKind.CYCLE:
         return 1
-    legs, carried = legs_of(books, reference), as_of_cut_off(books, block, row.calendar, due_ms)
-    if not (row.is_locked or row.holds) and gives_way(books, carried, reference, row, deliveries_of(legs)):
+    legs, carried = legs_of(books, identifier), as_of_cut_off(books, block, row.calendar, due_ms)
+    if not (row.is_locked or row.holds) and gives_way(books, carried, identifier, row, deliveries_of(legs)):
         return row.leg_count
 
     def attempt() -> int:
         market = market_of(books, row.calendar)
         if market is not None and market.mode is NettingMode.BOTH and not row.is_locked:
-            cost = retry_netted(books, carried, TradeId(reference), row, market)
+            cost = retry_netted(books, carried, identifier, row, market)
             _wake_receivers(books, due_ms)
             return cost
-        unschedule(books, row.due_ms, DueKind(row.due_kind), reference)
-        books.put(InstructionRow, reference, due := replace(row, due_ms=due_ms))
-        if block.has(Gate.CLOSURES_KEEP_RANK) and market is None and is_postponed(books, block, reference, due):
-            enqueue(books, block, reference, due)  # Its day was closed after its turn had taken it off the lists.
+        unschedule(books, row.due_ms, DueKind(row.due_kind), identifier)
+        books.put(InstructionRow, identifier, due := replace(row, due_ms=due_ms))
+        if block.has(Gate.CLOSURES_KEEP_RANK) and market is None and is_postponed(books, block, identifier, due):
+            enqueue(books, block, identifier, due)  # Its day was closed after its turn had taken it off the lists.
             return 1
-        return _attempt(settle, books, block, reference, due_ms)
+        return _attempt(settle, books, block, identifier, due_ms)
 
-    return _attempt_unless_overtaking(attempt, books, block, reference, row, due_ms, is_retry=True)
+    return _attempt_unless_overtaking(attempt, books, block, identifier, row, due_ms, is_retry=True)
 
 
 def _attempt_unless_overtaking(
     attempt: Callable[[], int],
     books: Books,
     block: BlockContext,
-    identifier: bytes,
+    identifier: TradeId,
     row: InstructionRow,
     due_ms: int,
     *,
@@ -179,12 +180,12 @@ def _attempt_unless_overtaking(
     return cost + requeue_untried(books, now, stopped, recheck_ms)
 
 
-def _set_recheck(books: Books, identifier: bytes, time_ms: int) -> None:
+def _set_recheck(books: Books, identifier: TradeId, time_ms: int) -> None:
     if (queued := queued_trade(books, identifier)) is not None and queued.recheck_ms != time_ms:
         books.put(QueuedTrade, QueuedTrade.key(identifier), replace(queued, recheck_ms=time_ms))
 
 
-def _attempt(settle: Handler, books: Books, block: BlockContext, identifier: bytes, due_ms: int) -> int:
+def _attempt(settle: Handler, books: Books, block: BlockContext, identifier: TradeId, due_ms: int) -> int:
     cost = settle(books, block, identifier)
     cost += resolve_gridlock(books, block, identifier, due_ms)
     _wake_receivers(books, due_ms)

@@ -28,7 +28,7 @@ from p2pledger.market.features.settlement.queue.rows import (
     has_covered_entry,
 )
 from p2pledger.market.features.settlement.queue.turns import is_contended, wake_if_covered
-from p2pledger.market.features.settlement.rows import require_instruction
+from p2pledger.market.features.settlement.rows import TradeId, require_instruction
 from p2pledger.market.features.settlement.timing.outages import as_of_cut_off
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.pacing import Pass, advance_pass, pass_of, request_pass, request_urgent_pass
@@ -127,11 +127,12 @@ def requeue_page(books: Books, block: BlockContext, reference: bytes) -> int:
     """
 
     def visit(key: bytes, queued: QueuedTrade) -> int:
-        row = require_instruction(books, key[1:33])
+        identifier = TradeId(key[1:33])
+        row = require_instruction(books, identifier)
         if start_ms := missed_start_ms(books, block, row, queued):
-            clear_entries(books, key[1:33], start_ms)
+            clear_entries(books, identifier, start_ms)
         if start_ms or require_calendar(books, row.calendar).real_time or has_covered_entry(books, queued):
-            enqueue(books, block, key[1:33], row)
+            enqueue(books, block, identifier, row)
         return row.leg_count
 
     return advance_pass(books, block, DueKind.REQUEUE_ALL, QueuedTrade, visit)
@@ -161,7 +162,7 @@ def requeue_blocked_page(books: Books, block: BlockContext, reference: bytes) ->
 
     def visit(_: bytes, entry: WaitForRule) -> int:
         row = require_instruction(books, entry.instruction)
-        enqueue(books, as_of_pass(books, block, row.calendar, under_way or Pass()), entry.instruction, row)
+        enqueue(books, as_of_pass(books, block, row.calendar, under_way or Pass()), TradeId(entry.instruction), row)
         return row.leg_count
 
     return advance_pass(books, block, DueKind.REQUEUE_BLOCKED, WaitForRule, visit)

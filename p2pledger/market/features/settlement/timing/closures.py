@@ -19,6 +19,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
+    TradeId,
     expiry_ms,
     put_instruction,
     with_due,
@@ -45,7 +46,7 @@ def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
     )
 
 
-def is_postponed(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def is_postponed(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """If a matched instruction is due on a closed day, reschedule it for the next business day and return True.
 
     Its present task has already left the queue.
@@ -82,7 +83,7 @@ def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
     )
 
 
-def has_more_time(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+def has_more_time(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """If an unmatched instruction's last day is closed, postpone its expiry and return True."""
     calendar = require_calendar(books, row.calendar)
     if not calendar.closed_days:

@@ -14,13 +14,13 @@ from p2pledger.market.conditions.markets import (
     gross_attempt_ms,
     is_netted,
 )
-from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, put_instruction, with_due
+from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, TradeId, put_instruction, with_due
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 
 
-def with_earlier_attempt(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_earlier_attempt(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Schedule an agreed gross trade without a hold as if it had just matched, if that is earlier. Return its row."""
     if not row.is_agreed or row.holds or row.due_kind not in (DueKind.SETTLE, DueKind.RECYCLE):
         return row
@@ -31,7 +31,7 @@ def with_earlier_attempt(books: Books, block: BlockContext, identifier: bytes, r
     return with_due(books, identifier, row, DueKind(row.due_kind), due_ms)
 
 
-def with_agreed_attempt(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_agreed_attempt(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Bring a matched trade's attempt forward after an affirmation. Return its row.
 
     One that has been tried already is tried again as if it had just matched, also on hold: that attempt records the
@@ -44,7 +44,7 @@ def with_agreed_attempt(books: Books, block: BlockContext, identifier: bytes, ro
     return with_due(books, identifier, row, DueKind.RECYCLE, due_ms) if due_ms < row.due_ms else row
 
 
-def with_held_attempt(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
+def with_held_attempt(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> InstructionRow:
     """Put off a held real-time trade's first attempt to a gross market's time. Return its row.
 
     The time is limited, so that renewed holds cannot push the attempt past the cut-off and avoid a penalty.
@@ -60,7 +60,7 @@ def with_held_attempt(books: Books, block: BlockContext, identifier: bytes, row:
     return with_due(books, identifier, row, DueKind.SETTLE, due_ms) if due_ms > row.due_ms else row
 
 
-def retry_in_real_time(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def retry_in_real_time(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Have an instruction tried as soon as its market is open, if that market settles in real time."""
     if require_calendar(books, row.calendar).real_time:
         if (earlier := with_earlier_attempt(books, block, identifier, row)) is not row:

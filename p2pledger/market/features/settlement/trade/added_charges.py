@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Settlement,
+    TradeId,
     legs_of,
     require_instruction,
 )
@@ -45,7 +46,7 @@ _MAX_SHARES: Final = 256
 """The most allocations among which one operation shares charges. Only allocations of allocations can exceed it."""
 
 
-def add_charges(books: Books, block: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
+def add_charges(books: Books, block: BlockContext, identifier: TradeId, charges: Sequence[LegRow]) -> None:
     """Add charges to the principal instruction ``identifier``, and pay or owe them if they have fallen due.
 
     It writes the instruction's row, so the caller must read that again. The payers must have agreed.
@@ -69,13 +70,13 @@ def require_permitted_charges(
         permissions.require(books, block, sender, Instruct.code, asset=money, amount=total)
 
 
-def collect_added_charges(books: Books, block: BlockContext, identifier: bytes) -> None:
+def collect_added_charges(books: Books, block: BlockContext, identifier: TradeId) -> None:
     """Pay, owe or pass on the added charges of a trade that has just been cancelled or replaced."""
     if charges := require_instruction(books, identifier).added_charges:
         _collect(books, block, identifier, charges)
 
 
-def note_replacements(books: Books, block: BlockContext, block_trade: bytes, trades: Mapping[bytes, bytes]) -> None:
+def note_replacements(books: Books, block: BlockContext, block_trade: TradeId, trades: Mapping[bytes, bytes]) -> None:
     """Record the firms' own trades that replace allocations of a block, by allocation. They take over its shares."""
     if trades:
         replacements = tuple(allocation + trade for allocation, trade in trades.items())
@@ -92,7 +93,7 @@ def _pieces_of(books: Books, identifier: bytes) -> Pieces:
     return books.row(Pieces, Pieces.key(identifier)) or Pieces()
 
 
-def _collect(books: Books, block: BlockContext, identifier: bytes, charges: Sequence[LegRow]) -> None:
+def _collect(books: Books, block: BlockContext, identifier: TradeId, charges: Sequence[LegRow]) -> None:
     if _pieces_of(books, identifier).shares:
         _share_out(books, block, identifier)
     elif _have_fallen_due(books, identifier):
@@ -104,7 +105,7 @@ def _have_fallen_due(books: Books, identifier: bytes) -> bool:
     return not row.is_open and (row.settlement is Settlement.SETTLED or row.is_replaced or pieces.parts > 0)
 
 
-def _share_out(books: Books, block: BlockContext, block_trade: bytes) -> None:
+def _share_out(books: Books, block: BlockContext, block_trade: TradeId) -> None:
     """Add to each allocation of a block what it lacks of its share of the block's charges.
 
     The shares that are due already become obligations, since there may be many, and their collection is paced.
@@ -116,7 +117,7 @@ def _share_out(books: Books, block: BlockContext, block_trade: bytes) -> None:
                 continue
             _append(books, trade, lacking)
             if 0 < (count := len(_pieces_of(books, trade).shares)) <= room:
-                blocks.append(trade)
+                blocks.append(TradeId(trade))
                 room -= count
             elif _have_fallen_due(books, trade):
                 for charge in lacking:

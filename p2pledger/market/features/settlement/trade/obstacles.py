@@ -21,7 +21,7 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.rows import IsoReason, leg_rule, participants_of
+from p2pledger.market.features.settlement.rows import IsoReason, TradeId, leg_rule, participants_of
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
@@ -89,19 +89,19 @@ def obstacle_of(books: Books, identifier: bytes) -> Obstacle | None:
     return books.row(Obstacle, Obstacle.key(identifier))
 
 
-def removal_of(books: Books, identifier: bytes) -> Obstacle | None:
+def removal_of(books: Books, identifier: TradeId) -> Obstacle | None:
     """Return the obstacle for which its last netting cycle removed a trade; None if that cycle did not remove it."""
     return books.row(Obstacle, Obstacle.key(identifier, _OF_CYCLE))
 
 
-def put_obstacle(books: Books, identifier: bytes, obstacle: Obstacle | None, removal: Obstacle | None) -> None:
+def put_obstacle(books: Books, identifier: TradeId, obstacle: Obstacle | None, removal: Obstacle | None) -> None:
     """Write or delete both of a trade's records."""
     for key, row in (Obstacle.key(identifier), obstacle), (Obstacle.key(identifier, _OF_CYCLE), removal):
         if books.row(Obstacle, key) != row:
             books.put(Obstacle, key, row)
 
 
-def owners_of(books: Books, identifier: bytes, obstacle: Obstacle) -> list[bytes]:
+def owners_of(books: Books, identifier: TradeId, obstacle: Obstacle) -> list[bytes]:
     """Return the accounts that answer for an obstacle."""
     if obstacle.cause is ObstacleKind.HOLD:
         return holders_of(books, identifier)

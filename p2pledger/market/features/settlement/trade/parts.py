@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     Matched,
     Processing,
+    TradeId,
     affirmation_key,
     leg_key,
     legs_of,
@@ -168,7 +169,7 @@ def as_splittable(books: Books, legs: Sequence[LegRow], asset: bytes = b"") -> S
 
 
 def require_consent(
-    books: Books, identifier: bytes, row: InstructionRow, accounts: Iterable[bytes], asset: bytes, quantity: int
+    books: Books, identifier: TradeId, row: InstructionRow, accounts: Iterable[bytes], asset: bytes, quantity: int
 ) -> None:
     """Refuse with ``bad_part`` unless each of these accounts allows a part of this size."""
     if quantity < (least := _least_quantity(books, identifier, row, accounts, asset)):
@@ -177,7 +178,7 @@ def require_consent(
 
 
 def _least_quantity(
-    books: Books, identifier: bytes, row: InstructionRow, accounts: Iterable[bytes], asset: bytes
+    books: Books, identifier: TradeId, row: InstructionRow, accounts: Iterable[bytes], asset: bytes
 ) -> int:
     least = 0
     for account in accounts:
@@ -189,11 +190,11 @@ def _least_quantity(
     return least
 
 
-def allocations_of(books: Books, block: bytes) -> list[bytes]:
+def allocations_of(books: Books, block: bytes) -> list[TradeId]:
     """Return the allocations of a block that have not retired."""
     pieces = books.row(Pieces, Pieces.key(block)) or Pieces()
     identifiers = (part_id(block, pieces.parts + 1 + at) for at in range(pieces.allocations))
-    return [each for each in identifiers if books.row(InstructionRow, each)]
+    return [TradeId(each) for each in identifiers if books.row(InstructionRow, each)]
 
 
 def may_allow_parts(books: Books, account: bytes) -> bool:
@@ -201,7 +202,7 @@ def may_allow_parts(books: Books, account: bytes) -> bool:
     return any(books.rows(PartialConsent, PartialConsent.prefix(account)))
 
 
-def smallest_part(books: Books, identifier: bytes, row: InstructionRow) -> Fraction | None:
+def smallest_part(books: Books, identifier: TradeId, row: InstructionRow) -> Fraction | None:
     """Return the smallest share of a trade that is worth a retry; None if it waits for its full amount."""
     try:
         trade = trade_of(books, identifier, row)
@@ -221,7 +222,7 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
 
 
 def greatest_part(
-    books: Books, identifier: bytes, row: InstructionRow, trade: SplittableTrade, block: BlockContext | None = None
+    books: Books, identifier: TradeId, row: InstructionRow, trade: SplittableTrade, block: BlockContext | None = None
 ) -> int:
     """Return the largest quantity, less than all, for which every deliverer has its exact share free or committed.
 
@@ -238,7 +239,9 @@ def greatest_part(
     return most
 
 
-def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: SplittableTrade, quantity: int) -> bytes:
+def cut_off_part(
+    books: Books, identifier: TradeId, row: InstructionRow, trade: SplittableTrade, quantity: int
+) -> TradeId:
     """Write a part and the remainder, and return the part's identifier.
 
     The caller must settle the part or discard the books.
@@ -260,8 +263,8 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Sp
 
 
 def add_piece(
-    books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow], reference: str = ""
-) -> bytes:
+    books: Books, identifier: TradeId, row: InstructionRow, number: int, legs: Sequence[LegRow], reference: str = ""
+) -> TradeId:
     """Create a part or an allocation as a copy of an instruction with other legs, and return its identifier.
 
     The copy is not scheduled. Both instructions of a matched pair are copied. ``reference`` is the pair's common one,
@@ -282,7 +285,7 @@ def add_piece(
         )
         for account, affirmation in list(participants_of(books, source)):
             books.put(AffirmationRow, affirmation_key(piece, account), replace(affirmation, cancels=False))
-    return part_id(identifier, number)
+    return TradeId(part_id(identifier, number))
 
 
 def stated_by(books: Books, half: bytes, legs: Sequence[LegRow]) -> list[LegRow]:

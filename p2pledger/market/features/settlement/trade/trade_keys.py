@@ -35,7 +35,7 @@ from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.legs.charges import label_charges, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
@@ -259,7 +259,7 @@ def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes,
 
 
 def list_trade(
-    books: Books, key: TradeKey, identifier: bytes, trade: InstructionRow, legs: Sequence[LegRow] = ()
+    books: Books, key: TradeKey, identifier: TradeId, trade: InstructionRow, legs: Sequence[LegRow] = ()
 ) -> None:
     """List a trade for the firms that have no booking on it. ``legs`` are those of its former listing."""
     if unbooked := unbooked_firms(books, key, trade):
@@ -269,7 +269,7 @@ def list_trade(
 def list_by_terms(
     books: Books,
     key: TradeKey,
-    identifier: bytes,
+    identifier: TradeId,
     trade: InstructionRow,
     kept: Sequence[LegRow] = (),
     *,
@@ -290,12 +290,12 @@ def list_by_terms(
         _put_listing(books, key, terms.row_key(class_, identifier), kept)
 
 
-def list_side_by_terms(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow) -> None:
+def list_side_by_terms(books: Books, key: TradeKey, identifier: TradeId, side: InstructionRow) -> None:
     terms = terms_key(books, key, side, legs_of(books, identifier))
     _put_listing(books, key, terms.row_key(AWAITING_REPORT + key.bit_of(books, side.by), identifier))
 
 
-def unlist_by_terms(books: Books, terms: TermsKey, identifier: bytes, *classes: int) -> KeyedInstruction | None:
+def unlist_by_terms(books: Books, terms: TermsKey, identifier: TradeId, *classes: int) -> KeyedInstruction | None:
     """Delete an instruction's row in one of these classes, and return it."""
     if (found := find_by_terms(books, terms, identifier, classes)) is None:
         return None
@@ -327,7 +327,7 @@ def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[
             yield found
 
 
-def keep_agreed_legs(books: Books, identifier: bytes, trade: InstructionRow) -> None:
+def keep_agreed_legs(books: Books, identifier: TradeId, trade: InstructionRow) -> None:
     """Store a listed trade's legs before a part or a transformation first changes them."""
     if books.row(MatchingUpgrade, MatchingUpgrade.key()) is None:
         return

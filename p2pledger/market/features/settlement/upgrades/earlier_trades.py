@@ -8,7 +8,13 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.indexes import REFERENCES_FOR_RULES, reference_subject
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    TradeId,
+    legs_of,
+    principal_of,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
     MatchingUpgrade,
@@ -49,7 +55,7 @@ def list_trade_of(books: Books, key: TradeKey, instruction: bytes) -> None:
         list_existing_trade(books, key, principal, trade)
 
 
-def list_existing_trade(books: Books, key: TradeKey, identifier: bytes, trade: InstructionRow) -> None:
+def list_existing_trade(books: Books, key: TradeKey, identifier: TradeId, trade: InstructionRow) -> None:
     """List a live trade and its first side, unless they are listed."""
     if find_listing(books, key, identifier) is None:
         list_trade(books, key, identifier, trade)
@@ -57,7 +63,7 @@ def list_existing_trade(books: Books, key: TradeKey, identifier: bytes, trade: I
         list_side(books, key, sides[0], trade.origin)
 
 
-def _has_key(books: Books, identifier: bytes, trade: InstructionRow, key: TradeKey) -> bool:
+def _has_key(books: Books, identifier: TradeId, trade: InstructionRow, key: TradeKey) -> bool:
     if trade.leg_count > LEGS_IN_BASE_COST:
         return False
     legs = agreed_legs(books, identifier, trade) or legs_of(books, identifier)

@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.queue.rows import queued_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of
 from p2pledger.market.features.settlement.timing.settings import fail_rules_of, open_day
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
@@ -68,12 +68,12 @@ def holding_id(asset: bytes, account: bytes) -> bytes:
     return object_id(Settle.code, account, asset)
 
 
-def forget_blocked(books: Books, identifier: bytes) -> None:
+def forget_blocked(books: Books, identifier: TradeId) -> None:
     if books.row(Blocked, Blocked.key(identifier)) is not None:
         books.put(Blocked, Blocked.key(identifier), None)
 
 
-def retry_released(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+def retry_released(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> None:
     """Have a failing instruction retried in the next block, because a hold on it was released."""
     if block.has(Gate.SETTLEMENT_QUEUE) and not _has_failed_before_queue(books, identifier, row):
         return
@@ -82,7 +82,7 @@ def retry_released(books: Books, block: BlockContext, identifier: bytes, row: In
         add_waiting(books, block, Waiting(identifier, leg.asset, leg.giver, 0, until_ms))
 
 
-def _has_failed_before_queue(books: Books, identifier: bytes, row: InstructionRow) -> bool:
+def _has_failed_before_queue(books: Books, identifier: TradeId, row: InstructionRow) -> bool:
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     return row.entry.height < upgrade.height and queued_trade(books, identifier) is None
 
