@@ -132,7 +132,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
         rest = _all_of(report, parts, found)
         rest.journal.add_streams(streams_of(after, executions))
         found.update(marks.order_marks(executions))
-    writers = _add_report(rest, header.height, before, outcome, executions) if rest.report else {}
+    writers = _add_report(rest, header.height, before, outcome, executions, found) if rest.report else {}
     found.update(_add_statuses(rest, parts, writers, set(retired), before, after))
     for table in parts:
         if marks.is_searched(table) and table not in rest.searched:
@@ -203,11 +203,17 @@ def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, byt
 
 
 def _add_report(
-    rest: Rest, height: int, before: core.Version, outcome: Outcome, executions: Sequence[ExecutionEntry]
+    rest: Rest,
+    height: int,
+    before: core.Version,
+    outcome: Outcome,
+    executions: Sequence[ExecutionEntry],
+    found: set[Mark],
 ) -> dict[marks.Place, int]:
     """Add a block's movements and program runs to its event journal.
 
-    Return, for each written row, the number of the last transaction that wrote it.
+    Return, for each written row, the number of the last transaction that wrote it. Marks of the earlier ones are
+    added to ``found``.
     """
     explained = causes_of(before, outcome.version, (each[1:] for each in rest.report), height, executions)
     causes = {account: iter(own) for account, own in explained.items()}
@@ -235,7 +241,10 @@ def _add_report(
         elif isinstance(item, Run):
             runs.append((number, item))
         if written:
-            writers[written] = max(number, writers.get(written, 0))
+            other = writers.get(written, number)
+            writers[written] = max(number, other)
+            if other != number and written[0] != _INSTRUCTIONS:  # An instruction has a mark of each writer.
+                found.add((marks.rewritten_mark(*written), min(number, other)))
     rest.journal.add_streams(streams_of_runs(outcome.ids, runs))
     return writers
 

@@ -11,6 +11,7 @@ A mark is 8 bytes and a number. The index stores it with the height (``market/in
                                   IN_TABLE + table    a row of this table changed that names it
     ``reference_mark``            3 bytes of the id   an instruction or contract with this reference entered or retired
     ``record_mark``               0                   the record retired
+    ``rewritten_mark``            0, 1, 2, ...        a task or this transaction wrote the row, and a later one too
     of another record's id        IN_TABLE + table    the record retired
     of a trading order's id       ENDED_ORDER         it ended
     of a customer                 ENDED_SHARE         one of its shares in omnibus accounts fell to zero
@@ -134,6 +135,11 @@ def is_record(table: int, key: bytes) -> bool:
 def name_of(key: bytes) -> bytes:
     """Return the identifier in a record's key, without its kind and without zeros at the end."""
     return (key[1:] if len(key) == PART_KEY_WIDTH else key).rstrip(b"\0")
+
+
+def rewritten_mark(table: int, key: bytes) -> bytes:
+    """Return the mark of a row's earlier writers in a block. Its status event names only the last one."""
+    return sha256(b"rewritten" + bytes((table,)) + key).digest()[:8]
 
 
 def record_mark(name: bytes) -> bytes:

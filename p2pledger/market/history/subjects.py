@@ -6,7 +6,7 @@
                            may have been agreed in a security that they no longer deliver
     NAMED, an account      no events, but the blocks in which a transaction names it although it has no event there,
                            such as a refused transaction or one for which it only pays the fee
-    NAMED, an ISIN         likewise. A usual transaction that names a security also changes a row that names it
+    NAMED, an ISIN         likewise, also in a text such as a payment's reference
     OPAQUE                 no events, but the blocks with a call or a channel's entry, whose data may name anything in
                            an encoding of its own
     MENTIONED, an account  no events, but instructions; the index derives it (``market/index/mentions.py``)
@@ -20,6 +20,7 @@ import re
 import struct
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from string import ascii_uppercase, digits
 from typing import Final
 
 from p2pledger import core
@@ -42,8 +43,11 @@ _WITH_OPAQUE_DATA: Final = {
 _OPAQUE_WEIGHTS: Final = b"".join(struct.pack(">II", code in _WITH_OPAQUE_DATA, 0) for code in range(256))
 """A table of costs with which the core finds the transactions that have these operations."""
 _ACCOUNTS: Final = int(Table.ACCOUNTS)
-_ISIN: Final = re.compile(rb"\xc4[\x0c\x10](?=([A-Z]{2}[A-Z0-9]{9}[0-9]))")
-"""Finds the ISINs in MessagePack data, alone or with their register."""
+_ASSETS: Final = int(Table.ASSETS)
+_ISIN_CHARACTERS: Final = bytes(chr(code) in ascii_uppercase + digits for code in range(256))
+_WORD: Final = re.compile(b"\1" * ISIN_BYTES + b"\1*")
+"""Finds long words in data that ``_ISIN_CHARACTERS`` has translated. That is far faster than a class of characters."""
+_ISIN: Final = re.compile(rb"(?=([A-Z]{2}[A-Z0-9]{9}[0-9]))")
 
 
 def security_keys(assets: Iterable[bytes]) -> set[bytes]:
@@ -57,6 +61,12 @@ def instruction_keys(books: Books, identifier: bytes) -> set[bytes]:
     return keys | {TRANSFORMED} if require_instruction(books, identifier).transformed_ms else keys
 
 
+def _isins_in(data: bytes) -> set[bytes]:
+    """Return all that has the form of an ISIN, in an asset's field or in a text such as a reference."""
+    words = {data[found.start() : found.end()] for found in _WORD.finditer(data.translate(_ISIN_CHARACTERS))}
+    return set(_ISIN.findall(b" ".join(words)))
+
+
 def with_named(
     packed: Packed, outcome: Outcome, batches: Sequence[core.Columns], unusual: Iterable[tuple[int, bytes]]
 ) -> Packed:
@@ -66,9 +76,11 @@ def with_named(
         posted = [key[1:] for key, _, _ in core.read_records(postings)]
         others = {each for batch in batches for each in IDENTIFIER.findall(batch.data)}.difference(posted)
         named.update([each for each in others if outcome.version.get(_ACCOUNTS, each)])
+        isins = set[bytes]().union(*(_isins_in(batch.data) for batch in batches)).difference(posted)
+        named.update([each for each in isins if outcome.version.scan(_ASSETS, each, None, 1)])
         for index, data in unusual:
-            named.update(_ISIN.findall(data))
-            if not outcome.receipt(index).succeeded:  # It may name an account that is opened later.
+            named.update(_isins_in(data))  # It may name a security that is defined later.
+            if not outcome.receipt(index).succeeded:  # Likewise an account.
                 named.update(IDENTIFIER.findall(data))
         named.difference_update(posted)
         if any(any(batch.work(_OPAQUE_WEIGHTS)) for batch in batches):

@@ -96,7 +96,12 @@ async def statement(
                 labels = await errand.read_state(partial(_labels, balances, lines))
                 adds_up = all(each.is_reconciled for each in balances)
                 return StatementAnswer(adds_up, balances, lines, owed, labels, following)
-    hint = "Give a limit, or ask for fewer days or one asset. p2pledger statement writes one of any length"
+    narrower = (
+        "Ask for one asset, since a page has whole blocks"
+        if limit
+        else "Give a limit, or ask for fewer days or one asset"
+    )
+    hint = f"{narrower}. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MAX_LINES:,} lines, or takes too long", hint=hint)
 
 

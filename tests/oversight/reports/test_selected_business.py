@@ -14,7 +14,7 @@ from p2pledger.oversight.reports.trail.steps import step_of
 from p2pledger.oversight.reports.trail.subject import subject_of
 from p2pledger.oversight.reports.venues import venue_times
 from p2pledger.primitives.applications.values import Account, encode_value
-from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -153,6 +153,13 @@ def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path)
     market.do([AppendEntry(BROKER, BROKER, "notes", b"about " + DAVE)], "broker")
     with market.indexed(tmp_path) as context:
         require_whole_trail(context, "party", DAVE, market.stage.height)
+
+
+def test_a_securitys_trail_has_the_payments_whose_references_name_it(market, tmp_path):
+    for text in "dividend {}", "DIV{}Q1":
+        market.do([Transfer(BOB, ALICE, CASH, 1, text.format(SHARE[:12].decode()))], "bob")
+    with market.indexed(tmp_path) as context:
+        require_whole_trail(context, "instrument", SHARE[:12], market.stage.height)
 
 
 def test_a_pruned_index_selects_the_trades_that_were_open_at_its_first_height(market, tmp_path, monkeypatch):
