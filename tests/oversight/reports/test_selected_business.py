@@ -5,6 +5,7 @@ from math import inf
 
 import pytest
 
+from p2pledger.engine.directory.config import load_config
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.oversight.reports.fails import fails
@@ -143,6 +144,21 @@ def test_a_payees_trail_has_the_allocations_that_share_its_charge(market, tmp_pa
     market.wait(2)
     with market.indexed(tmp_path) as context:
         require_whole_trail(context, "party", COURT, allocated + 1)
+
+
+def test_a_customers_trail_has_the_trades_of_her_sub_account(market, tmp_path):
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    hers, his = (OpenSubAccount(BROKER, bytes([at]) * 16, each) for at, each in enumerate((BOB, DAVE)))
+    market.do([hers, his], "broker")
+    market.do([Transfer(ALICE, hers.id, SHARE, 10)], "alice")
+    market.do([market.side(hers.id, ALICE, (Leg(hers.id, ALICE, SHARE, 10), Leg(ALICE, hers.id, CASH, 100)))], "broker")
+    instructed = market.stage.height
+    with market.indexed(tmp_path) as public:
+        context = ReadContext(
+            public.past, public.height, until_s=inf, config=load_config(tmp_path), key=NODE_KEY.public_key
+        )
+        require_whole_trail(context, "party", BOB, instructed)
+        assert subject_of(context.read.books, "party", [BOB, hers.id, his.id]).marks == (BOB, hers.id)
 
 
 def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path):

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table, holding_key
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import customer_of, holder_of
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
@@ -100,13 +100,13 @@ class Subject:
 def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     """Build an audit trail's subject of a kind from its identifier, ``marks[0]``.
 
-    For a party, the other ``marks`` are kept if they are its accounts.
+    For a party, the other ``marks`` are kept if they are its accounts, or its sub-accounts at brokers.
     """
     first = marks[0]
     if kind == "instrument":
         return Subject(kind, to_json_value(first), (first,))
     if kind == "party":
-        owned = [account for account in marks[1:] if holder_of(books, account) == first]
+        owned = [each for each in marks[1:] if holder_of(books, each) == first or customer_of(books, each) == first]
         return Subject(kind, account_text(books, first), (first, *owned))
     if kind == "contract":
         contract = books.row(ContractRow, ContractRow.key(first))
