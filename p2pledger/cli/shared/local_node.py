@@ -23,12 +23,18 @@ def reader_key(directory: Path, past: Past, reader: str) -> bytes:
     from p2pledger.client.access.directory import is_institution
     from p2pledger.client.access.institution import Institution
     from p2pledger.client.access.remote import load_consortium
+    from p2pledger.primitives.errors import InvalidInput
 
     consortium = load_consortium(directory)
     card = Institution.load(directory).card if is_institution(directory) else None
     keys = [bytes.fromhex(card.member_key)] if card and card.name == reader and card.member_key else []
     if not keys or reader in consortium.member_keys:
-        keys.insert(0, consortium.keypair(reader).public_key)
+        try:
+            keys.insert(0, consortium.keypair(reader).public_key)
+        except InvalidInput as error:
+            if error.code == "no_key":
+                error.hint = "--as needs the member's key. Without --as, the node's own rights apply"
+            raise
     for key in keys:
         if not past.reader(key, reader).is_withdrawn:
             return key

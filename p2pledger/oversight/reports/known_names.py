@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.tables import Asset, Party, ValidatorsRow
 from p2pledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.market.conditions.membership import ReaderRow
 from p2pledger.market.reading.similar_names import candidate_parties
-from p2pledger.primitives.names import genesis_account_id, node_names
+from p2pledger.primitives.names import genesis_account_id, node_names, suggest_name
 from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
 
@@ -107,6 +107,13 @@ class KnownNames(Names):
 
     def similar_names(self, text: str) -> list[str]:
         return list(self.accounts if self.books is None else candidate_parties(self.books, text))
+
+    def account_hint(self, text: str) -> str:
+        if text.count("/") != 1:
+            return Names.account_hint(self, text)
+        hint = "BROKER/CUSTOMER does not work here. Give the customer's name, or the sub-account's identifier"
+        near = suggest_name(text, [name for name in self.similar_names(text) if "/" in name])
+        return f"{near} {hint}" if near.endswith("?") else hint
 
     def parties_at(self, prefix: bytes) -> list[bytes]:
         if self.books is None:

@@ -13,7 +13,7 @@ from p2pledger.market.reading.access import Reading, read_ahead_of
 from p2pledger.market.reading.similar_names import listed_party
 from p2pledger.oversight.reports.known_names import names_of
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_text, suggest_account, suggest_name
+from p2pledger.primitives.names import asset_text, suggest_name
 from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS, UNGUESSABLE_DIGITS
 
 
@@ -44,8 +44,7 @@ def find_party(books: Books, text: str) -> bytes:
         names = replace(names, prefixes={text.lower(): found})
     if (account := names.find_account(text)) and books.account(account) is not None:
         return account
-    hint = suggest_account(text, names.similar_names(text))
-    raise InvalidInput(f"there is no party {text!r}", hint=hint, code="unknown_account")
+    raise InvalidInput(f"there is no party {text!r}", hint=names.account_hint(text), code="unknown_account")
 
 
 def find_assets(books: Books, text: str) -> bytes:

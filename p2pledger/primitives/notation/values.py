@@ -202,6 +202,10 @@ class Names:
         """Return names of parties, from which to suggest one for this unknown name."""
         return list(self.accounts)
 
+    def account_hint(self, text: str) -> str:
+        """Return the hint for a text that names no account."""
+        return suggest_account(text, self.similar_names(text))
+
     def with_party(self, name: str, account: bytes) -> Names:
         """Return a resolver that also knows a future party, unless its name is taken."""
         return dataclasses.replace(self, accounts={name: account, **self.accounts})
@@ -329,7 +333,7 @@ def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b
             if isinstance(plain, str) and plain:
                 if account := names.find_account(plain):
                     return account
-                hint = suggest_account(plain, names.similar_names(plain)) or f"Expected {describe_expected(field)}"
+                hint = names.account_hint(plain) or f"Expected {describe_expected(field)}"
                 raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
             return _parse_bytes(field, plain, field.width, lambda text: None)
         case AssetName():

@@ -97,8 +97,9 @@ def _assets(context: ReadContext, text: str) -> bytes:
 
 
 def _require_quick(context: ReadContext, records: Iterable[object], narrower: str, after: int = 0) -> None:
+    """``narrower`` names the parameters that can make the report quick; empty if none can."""
     if workload.is_large(context.past, context.read, records, after):
-        hint = f"Give {narrower}, or omit only_quick"
+        hint = f"Give {narrower}, or omit only_quick" if narrower else "Omit only_quick"
         raise InvalidInput("the report may take long in a market of this size", hint=hint, code="too_many_rows")
 
 
@@ -144,7 +145,8 @@ def fails_report(
     before = _before(context, first) if first else None
     if only_quick:
         records = workload.failed_instructions(context.past, context.read, before)
-        _require_quick(context, records, "a later first", before or 0)
+        narrower = "a later first" if first or not context.scope.reads_all else ""
+        _require_quick(context, records, narrower, before or 0)
     found = fails(context.past, context.read, before)
     return Fails(grouped(found), *page_of(found, after, limit))
 

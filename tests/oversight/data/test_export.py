@@ -19,6 +19,7 @@ from p2pledger.engine.directory.config import load_genesis
 from p2pledger.oversight.data import export
 from p2pledger.oversight.data.columns import COLUMNS, SCHEMA_VERSION
 from p2pledger.oversight.data.tables import TABLES
+from p2pledger.sync import Cluster
 from tests.cli.commands import Command
 from tests.oversight.data.markets import BOND, FINE, FORMULAS, FUND, HUGE, PLAIN, SHARE
 
@@ -146,6 +147,7 @@ def test_a_member_of_a_closed_network_gets_what_concerns_it(run: Command) -> Non
         (["register", "--asset", BOND[:12]], 2, "in several registers"),
         (["register", "--asset", "xau"], 0, "1 file written"),
         (["register", "--party", "brokr-1"], 2, "broker-1"),
+        (["register", "--party", "broker-1/broker-3"], 2, "Give the customer's name"),
         (["register", "--at", "1999-12-31"], 0, "before the first block; that one answers"),
         (["register", "--at", "999999"], 0, "is not final yet"),
         (["blocks", "--from", "999999"], 0, "0 files written"),
@@ -222,3 +224,10 @@ def test_the_example_with_duckdb_in_the_manual(run: Command) -> None:
     assert (FUND, SHARE, 250_000) in names["balances"]
     reference = (PAGE.parents[1] / "reference/tables.md").read_text("utf-8")
     assert all(f"| `{name}` |" in reference for name in TABLES)
+
+
+def test_reading_as_a_member_needs_its_key(p2pledger: Command, tmp_path: Path) -> None:
+    with Cluster(1, seed=7, index=True) as cluster:
+        (cluster.directory / "keys" / "broker-1.json").unlink()
+        done = p2pledger("report", "export", "trades", "--as", "broker-1", "--out", tmp_path, "-d", cluster.directory)
+    assert (done.code, "--as needs the member's key" in done.talk) == (2, True), done.talk

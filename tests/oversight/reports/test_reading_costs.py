@@ -72,6 +72,11 @@ def quick_reports(context):
             reports.exposure_report(context, only_quick=True)
         assert refusal.value.code == "too_many_rows"
         assert reports.exposure_report(context, party=DAVE, only_quick=True).lines
+        patch.setattr(workload, "MAX_RECORDS", 0)
+        with pytest.raises(InvalidInput) as refusal:
+            reports.fails_report(context, only_quick=True)
+        assert refusal.value.hint == "Omit only_quick", "a first day would add the fails that have ended"
+        patch.setattr(workload, "MAX_RECORDS", 10)
         return [*reports.fails_report(context, only_quick=True).lines, reports.venues_report(context, only_quick=True)]
 
 
