@@ -12,5 +12,5 @@ def scheduled(world, *kinds):
 
 
 def crowd(world, time_ms, count=8):
-    """Have Carol's offers expire just before a time. In a world with a small ``due_per_block`` they cause a backlog."""
+    """Schedule the expiry of Carol's offers for this time. With a small ``due_per_block`` they cause a backlog."""
     world.do([offer("carol", gives=SHARE, expires_ms=time_ms - 1) for _ in range(count)], "carol")

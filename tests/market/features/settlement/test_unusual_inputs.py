@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
@@ -16,9 +17,11 @@ from tests.market.execution.surcharged_paths import watch_paths
 from tests.market.features.corporate_actions.open_trades import run_to
 from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
 from tests.market.features.corporate_actions.servicing import announced
-from tests.market.features.parties.customers import open_sub, with_customer
+from tests.market.features.exchange import venue
+from tests.market.features.parties.customers import BROKER, open_sub, with_customer
+from tests.market.features.settlement.schedule import crowd
 from tests.market.features.settlement.sides import ALICE, BOB, SSE, purchase, sale, venue_trade, with_venue
-from tests.market.market_world import BOND, SHARE, account
+from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
@@ -218,3 +221,45 @@ def test_a_settlement_that_may_bring_a_market_claim(action, trade_day, settle_da
     made = instruct("alice", dvp(), "bob", trade_day=TODAY + trade_day, settle_day=TODAY + settle_day)
     world.do([made, affirm(made, "bob")], "alice", "bob")
     assert is_surcharged(world, settle(made.id, "bob"), "bob") == expected
+
+
+@pytest.mark.parametrize(("day", "expected"), [(1, True), (2, False)], ids=["closed", "open"])
+def test_a_settlement_of_a_trade_whose_date_has_been_closed(day, expected, is_surcharged):
+    """A backlog keeps the trade from moving by its own task."""
+    world = with_venue(due_per_block=1)
+    world.do(calendar(), "operator")
+    trade = matched(world, calendar="TARGET", settle_day=TODAY + day)
+    world.do(CloseDay(OPERATOR, "TARGET", TODAY + 1, "typhoon"), "operator")
+    crowd(world, at(TODAY + 1))
+    world.wait_until(at(TODAY + 2, 9))
+    assert is_surcharged(world, settle(trade, "bob"), "bob") == expected
+
+
+@pytest.mark.parametrize("sides", [1, 2])
+def test_a_trade_with_two_linked_sides_is_not_large(sides, is_surcharged):
+    world, report, terms = with_venue(), venue_trade(settle_day=TODAY), {"reference": "T", "settle_day": TODAY}
+    world.do([report, *[sale(**terms), purchase(**terms)][:sides]], "sse", "alice", "bob")
+    assert not is_surcharged(world, settle(report.id, "sse"), "sse")
+
+
+@pytest.mark.parametrize(("clients", "expected"), [(4, False), (5, True)])
+def test_a_settlement_of_a_trade_that_states_many_clients(clients, expected, is_surcharged):
+    """The clients are the broker's sub-accounts, of which a leg may name two."""
+    world = with_customer(with_venue())
+    subs = [open_sub(world, account(each)) for each in ("bob", "carol", "dave", "auditor", "issuer")[:clients]]
+    legs = [
+        Leg(ALICE, subs[0], BOND, 1),
+        Leg(subs[1], subs[2], CASH, 1),
+        Leg(subs[3], subs[-1] if expected else ALICE, CASH, 1),
+    ]
+    made = replace(instruct("alice", legs, "broker"), own_reference="S")
+    world.do([Issue(CASH, subs[1], 1), Issue(CASH, subs[3], 1), made], "icbc", "alice")
+    world.do([Affirm(made.id, each, made.digest) for each in (BROKER, subs[1], subs[3])], "broker")
+    assert is_surcharged(world, settle(made.id, "alice"), "alice") == expected
+
+
+@pytest.mark.parametrize(("fen", "expected"), [(2**32 - 1, False), (2**32, True)])
+def test_the_value_of_a_trading_order(fen, expected, is_surcharged):
+    world = venue.listed()
+    world.do(Issue(BOND, ALICE, 2**32), "issuer")
+    assert is_surcharged(world, venue.ask("alice", 2**32, fen), "alice") == expected
