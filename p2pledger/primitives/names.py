@@ -14,6 +14,9 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import ACCOUNT_TAG, KEY_ACCOUNT_TAG, OBJECT_TAG, STAKE_TAG, tagged_hash
 
 MAX_PARTY_NAME_BYTES: Final = 200
+_LETTER_NUMBERS: Final = {code: str(code - ord("A") + 10) for code in range(ord("A"), ord("Z") + 1)}
+_DIGIT_VALUES: Final = bytes.maketrans(b"0123456789", bytes(range(10)))
+_DOUBLED_DIGIT_SUMS: Final = bytes.maketrans(b"0123456789", bytes((0, 2, 4, 6, 8, 1, 3, 5, 7, 9)))
 _MAX_CACHED_ISINS: Final = 4_096
 _ASSET_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
 _INSTRUMENT_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}")
@@ -66,11 +69,8 @@ def is_valid_isin(instrument: str) -> bool:
 
 @lru_cache(_MAX_CACHED_ISINS)
 def _has_check_digit(instrument: str) -> bool:
-    digits = "".join(str(int(character, 36)) for character in instrument)
-    total = 0
-    for position, digit in enumerate(reversed(digits)):
-        doubled = int(digit) * (1 + position % 2)
-        total += doubled // 10 + doubled % 10
+    digits = instrument.translate(_LETTER_NUMBERS).encode()
+    total = sum(digits[::-2].translate(_DIGIT_VALUES)) + sum(digits[-2::-2].translate(_DOUBLED_DIGIT_SUMS))
     return total % 10 == 0
 
 

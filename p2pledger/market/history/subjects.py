@@ -33,6 +33,7 @@ from p2pledger.market.history.packed import NAMED, OF_SECURITY, POSTINGS, Packed
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, PublishProgramFile
+from p2pledger.primitives.names import is_valid_isin
 
 ISIN_BYTES: Final = 12
 TRANSFORMED: Final = OF_SECURITY
@@ -43,7 +44,6 @@ _WITH_OPAQUE_DATA: Final = {
 _OPAQUE_WEIGHTS: Final = b"".join(struct.pack(">II", code in _WITH_OPAQUE_DATA, 0) for code in range(256))
 """A table of costs with which the core finds the transactions that have these operations."""
 _ACCOUNTS: Final = int(Table.ACCOUNTS)
-_ASSETS: Final = int(Table.ASSETS)
 _ISIN_CHARACTERS: Final = bytes(chr(code) in ascii_uppercase + digits for code in range(256))
 _WORD: Final = re.compile(b"\1" * ISIN_BYTES + b"\1*")
 """Finds long words in data that ``_ISIN_CHARACTERS`` has translated. That is far faster than a class of characters."""
@@ -77,10 +77,9 @@ def with_named(
         others = {each for batch in batches for each in IDENTIFIER.findall(batch.data)}.difference(posted)
         named.update([each for each in others if outcome.version.get(_ACCOUNTS, each)])
         isins = set[bytes]().union(*(_isins_in(batch.data) for batch in batches)).difference(posted)
-        named.update([each for each in isins if outcome.version.scan(_ASSETS, each, None, 1)])
+        named.update([each for each in isins if is_valid_isin(each.decode())])  # It may be defined later.
         for index, data in unusual:
-            named.update(_isins_in(data))  # It may name a security that is defined later.
-            if not outcome.receipt(index).succeeded:  # Likewise an account.
+            if not outcome.receipt(index).succeeded:  # It may name an account that is opened later.
                 named.update(IDENTIFIER.findall(data))
         named.difference_update(posted)
         if any(any(batch.work(_OPAQUE_WEIGHTS)) for batch in batches):
