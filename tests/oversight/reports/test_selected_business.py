@@ -15,7 +15,7 @@ from p2pledger.oversight.reports.trail.steps import step_of
 from p2pledger.oversight.reports.trail.subject import subject_of
 from p2pledger.oversight.reports.venues import venue_times
 from p2pledger.primitives.applications.values import Account, encode_value
-from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -23,6 +23,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Orig
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import (
     AccountKind,
+    Allocate,
     OpenSubAccount,
     RegisterAccount,
     RegisterParty,
@@ -31,12 +32,14 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram
 from p2pledger.primitives.market.sides import build_side
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.web.instructions import exceptions
 from p2pledger.services.web.read_context import ReadContext
 from tests.market.index.contents import small_runs
 from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
 from tests.market.market_world import CASH, SHARE, account
+from tests.market.small_market import key
 from tests.market.walk.stage import opened
 
 ALICE, BOB, BROKER, COURT, CSDC, DAVE = map(account, ("alice", "bob", "broker", "court", "csdc", "dave"))
@@ -161,6 +164,23 @@ def test_a_customers_trail_has_the_trades_of_her_sub_account(market, tmp_path):
         assert subject_of(context.read.books, "party", [BOB, hers.id, his.id]).marks == (BOB, hers.id)
 
 
+def test_a_trail_hides_a_brokers_customers_from_other_members_of_an_open_network(market, tmp_path):
+    start = market.stage.height
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    market.do([Transfer(ALICE, BROKER, SHARE, 10)], "alice")
+    market.do([Allocate(BROKER, b"", BOB, SHARE, 7)], "broker")
+    market.do([OpenSubAccount(BROKER, bytes(16), BOB)], "broker")
+    private = {"beneficiary", "sub account", "sub account by customer", "sub account by omnibus"}
+    with market.indexed(tmp_path) as public:
+        for name, expected in ("alice", set()), ("bob", private), ("broker", private), ("regulator", private):
+            options = {"config": load_config(tmp_path), "key": key(name).public_key, "session": name}
+            read = ReadContext(public.past, public.height, until_s=inf, **options).read
+            for party in BOB, BROKER:
+                steps = trail(public.past, read, subject_of(read.books, "party", read.accounts(party)), start)
+                records = {change.record for step in steps for change in step.changes}
+                assert records & private == expected, (name, records)
+
+
 def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path):
     program = DeployProgram(BROKER, bytes(16), "Nothing", STOP_AT_ONCE, slots=1)
     market.do([program, OpenChannel(BROKER, "notes")], "broker")
@@ -176,6 +196,14 @@ def test_a_securitys_trail_has_the_payments_whose_references_name_it(market, tmp
         market.do([Transfer(BOB, ALICE, CASH, 1, text.format(SHARE[:12].decode()))], "bob")
     with market.indexed(tmp_path) as context:
         require_whole_trail(context, "instrument", SHARE[:12], market.stage.height)
+
+
+def test_a_securitys_trail_has_a_payment_that_named_it_before_its_definition(market, tmp_path):
+    isin = b"US5949181045"
+    market.do([Transfer(BOB, ALICE, CASH, 1, f"subscription {isin.decode()}")], "bob")
+    market.do([Define(isin + SHARE[12:], AssetKind.SECURITY, 0, account("issuer"), "New share")], "csdc", "issuer")
+    with market.indexed(tmp_path) as context:
+        require_whole_trail(context, "instrument", isin, market.stage.height)
 
 
 def test_a_pruned_index_selects_the_trades_that_were_open_at_its_first_height(market, tmp_path, monkeypatch):
