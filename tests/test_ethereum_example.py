@@ -180,9 +180,18 @@ def test_the_seller_reveals_nothing_for_a_lock_with_other_terms(trade):
         send(wallet, trade.buyer.locks.open(other.cash_lock))
         with pytest.raises(trade.swap.Unsafe, match="no final lock"):
             trade.seller.claim_cash(trade.secret)
-    for wrong in ({"locks": terms.token}, {"chain_id": 1}, {"locks_creation": "0x" + "00" * 32}):
-        with pytest.raises(trade.swap.Unsafe, match="another chain or contract"):
-            trade.parties(replace(terms, **wrong))
+    with pytest.raises(trade.swap.Unsafe, match="another chain"):
+        trade.parties(replace(terms, chain_id=1))
+    for wrong in ({"locks": terms.token}, {"locks_creation": "0x" + "00" * 32}):
+        require_no_lock(trade, replace(terms, **wrong))
+
+
+def require_no_lock(trade, terms):
+    seller, buyer = trade.parties(terms)
+    with pytest.raises(trade.swap.Unsafe, match="another contract"):
+        seller.lock_bond(trade.secret)
+    with pytest.raises(trade.swap.Unsafe, match="another contract"):
+        buyer.lock_cash(1, bytes(32))
 
 
 def test_a_contract_with_the_genuine_code_from_another_constructor_is_refused(trade):
@@ -194,8 +203,7 @@ def test_a_contract_with_the_genuine_code_from_another_constructor_is_refused(tr
     address = wallet.eth.wait_for_transaction_receipt(sent)["contractAddress"]
     assert bytes(wallet.eth.get_code(address)) == code
     for creation in trade.terms.locks_creation, sent.to_0x_hex():
-        with pytest.raises(trade.swap.Unsafe, match="another chain or contract"):
-            trade.parties(replace(trade.terms, locks=address, locks_creation=creation))
+        require_no_lock(trade, replace(trade.terms, locks=address, locks_creation=creation))
 
 
 def test_a_buyer_resumes_with_a_token_that_replaces_no_allowance(trade):

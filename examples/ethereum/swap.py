@@ -111,12 +111,17 @@ class Party:
     """One side of a trade, with its own connections and keys. It stores nothing, so it can restart at any step."""
 
     def __init__(self, terms: Terms, ledger: sync.Ledger, web3: Web3) -> None:
-        if web3.eth.chain_id != terms.chain_id or not has_genuine_locks(web3, terms):
-            raise Unsafe("the terms name another chain or contract")
+        if web3.eth.chain_id != terms.chain_id:
+            raise Unsafe("the terms name another chain")
         if terms.bond_deadline_s < terms.cash_deadline_s + DEADLINE_GAP_S:
             raise Unsafe("the bond's deadline is not long enough after that of the cash")
         self.terms, self.ledger, self.web3 = terms, ledger, web3
         self.locks = contract_at(web3, "hash_lock", terms.locks).functions
+
+    def require_genuine_locks(self) -> None:
+        """Check the contract before locking. Later steps must work even if the node has forgotten its creation."""
+        if not has_genuine_locks(self.web3, self.terms):
+            raise Unsafe("the terms name another contract")
 
     def read_cash_lock(self, block: BlockIdentifier) -> tuple[int, bytes]:
         """Return the status of the agreed lock, and its secret or zeros."""
@@ -132,6 +137,7 @@ class Seller(Party):
     def lock_bond(self, secret: bytes) -> Outcome:
         """Lock the bond, which returns by itself after its deadline. The buyer needs the outcome's height and id."""
         self._require_secret(secret)  # Under a hash of its own, the buyer could take the bond without paying.
+        self.require_genuine_locks()
         once = f"swap-{self.terms.secret_hash.hex()}"
         return self.ledger.do("open_escrow", once=once, **self.terms.bond_lock).check()
 
@@ -154,6 +160,7 @@ class Seller(Party):
 class Buyer(Party):
     def lock_cash(self, height: int, transaction: bytes) -> None:
         """Lock the cash, if this transaction has locked the bond on exactly the agreed terms."""
+        self.require_genuine_locks()
         agreed, client = self._build_escrow(), self.ledger.client
         lines = [line for line in client.transactions(height, [transaction]).lines if line.signed and not line.code]
         if not any(agreed in SignedTransaction.decode(line.signed).transaction.operations for line in lines):
