@@ -62,8 +62,14 @@ def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple
     if party:
         holder = holder_of(read.known, party)
         at_brokers.update(filter(read.scope.looks_through, sub_accounts_of(read.books, holder)))
-        own = holder, *accounts_of(read.known, holder)
-        of_customers = (each for account in own for _, each in sub_accounts_in(read.books, account))
+        own = {holder, *accounts_of(read.known, holder)}
+        # A customer knows whose its sub-account is, even if it may not know the omnibus account.
+        of_customers = (
+            each
+            for omnibus in {holder, *accounts_of(read.books, holder)}
+            for _, each in sub_accounts_in(read.books, omnibus)
+            if omnibus in own or holder_of(read.known, each) == holder
+        )
         read.subjects = frozenset((*own, *at_brokers, *of_customers))
 
     @cache

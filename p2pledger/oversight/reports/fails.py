@@ -82,7 +82,10 @@ def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ..
         if not timeline.last_failing:
             continue
         then = read if row.is_open else reading_at(past, timeline.last_failing, read.scope)
-        if require_instruction(then.books, key).reason in _NO_CAUSES:
+        failed = require_instruction(then.books, key)
+        if not failed.is_principal:  # It followed a trade that has its own line, and was parted from it at its end.
+            continue
+        if failed.reason in _NO_CAUSES:
             then = reading_at(past, timeline.first_failing(), read.scope)
         status = "failing" if row.is_open else "settled" if row.final.height else "cancelled"
         found += _lines(then, key, status, past.index.time_at(timeline.ended or read.block.height) or 0)

@@ -4,13 +4,17 @@ import pytest
 
 from tests.oversight.reports.selections import compare
 
-RARE_TRAILS = 1044, 1080, 1098, 1102
-"""Their walks have an ISIN in a refused transaction's text, a refused transaction that names a changed instruction, and
-a row that a task and a transaction write in one block."""
+RARE_CASES = {
+    1044: "an ISIN in the text of a refused transaction",
+    1098: "a refused transaction that names a changed instruction",
+    1102: "a row that a task and a transaction write in one block",
+    2050: "a customer that asks for its broker's exposure",
+    2082: "a failing trade whose second half stands alone at its end",
+}
 
 
 @pytest.mark.parametrize(
-    "seed", [5, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (*range(6, 12), *RARE_TRAILS))]
+    "seed", [5, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (*range(6, 12), *RARE_CASES))]
 )
 def test_selected_answers_equal_those_from_all_history(seed, tmp_path):
     counts = compare(seed, 80, tmp_path / "node")
