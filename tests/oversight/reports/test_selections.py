@@ -10,6 +10,7 @@ RARE_CASES = {
     1102: "a row that a task and a transaction write in one block",
     2050: "a customer that asks for its broker's exposure",
     2082: "a failing trade whose second half stands alone at its end",
+    3037: "a task that settles a party's instruction without moving its own units",
 }
 
 

@@ -14,6 +14,7 @@ from p2pledger.engine.directory.applications import require_compiled_core
 from p2pledger.engine.ledger.books import RowWritten
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history.marks import BOOKKEEPING, retired_places
@@ -87,5 +88,6 @@ def _touches(item: object, subject: Subject, changed: Collection[Place]) -> bool
         return subject.is_in(item.asset)
     if isinstance(item, Movement):
         references = item.source_spot.reference, item.target_spot.reference
-        return subject.is_in(item.asset, item.source, item.target, *references)
+        settles = any((Table.INSTRUCTIONS, each) in changed for each in references)  # The core reports no row.
+        return settles or subject.is_in(item.asset, item.source, item.target, *references)
     return isinstance(item, RowWritten) and (item.table, item.key) in changed
