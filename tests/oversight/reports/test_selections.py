@@ -11,6 +11,7 @@ RARE_CASES = {
     2050: "a customer that asks for its broker's exposure",
     2082: "a failing trade whose second half stands alone at its end",
     3037: "a task that settles a party's instruction without moving its own units",
+    3129: "a transaction without effect that names a changed instruction",
 }
 
 

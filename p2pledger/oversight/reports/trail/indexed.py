@@ -8,7 +8,7 @@ read in order.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from functools import partial
 from heapq import merge
 from itertools import groupby
@@ -56,7 +56,7 @@ def indexed_evidence(
     for height, places, numbers in blocks:
         block, batches = block_at(past, height)
         ids, codes, _ = index.receipts(height)
-        causes = partial(_causes, index, subject, height, numbers, partial(receipt_at, ids, codes))
+        causes = partial(_causes, index, subject, height, numbers)
         states = index.at(height - 1), index.at(height)
         candidates = Candidates(block.header, batches, *states, places, causes, partial(receipt_at, ids, codes))
         if evidence := select_evidence(candidates, subject, read):
@@ -116,12 +116,7 @@ def _of_period(
 
 
 def _causes(
-    index: IndexReader,
-    subject: Subject,
-    height: int,
-    marked: set[int],
-    receipt: Callable[[int], Receipt],
-    changed: Collection[Place],
+    index: IndexReader, subject: Subject, height: int, marked: set[int], changed: Collection[Place]
 ) -> set[int | None]:
     """Return the transactions that touched the subject, by their position; None stands for scheduled tasks."""
     numbers = set(marked)
@@ -129,9 +124,7 @@ def _causes(
         for table, key in changed:
             if table in STATUS_EVENTS:
                 mark = key[:8] if table is Table.INSTRUCTIONS else marks.rewritten_mark(table, key)
-                found = (number for _, at, number in index.marks(mark) if at == height and number < marks.IN_TABLE)
-                # A refused transaction may have named the instruction, but has not touched it.
-                numbers.update(number for number in found if not number or receipt(number - 1).succeeded)
+                numbers.update(number for _, at, number in index.marks(mark) if at == height)
         accounts = (bytes(32), *subject.marks) if subject.kind == "party" else None
         for _, _, entries in index.entries_between(height, height, accounts):
             for number, kind, *fields in entries:

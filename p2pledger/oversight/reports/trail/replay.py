@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.market.execution.transition import execute_block
-from p2pledger.market.history.marks import BOOKKEEPING, retired_places
+from p2pledger.market.history.marks import BOOKKEEPING, IDENTIFIER, retired_places, unusual_transactions
 from p2pledger.market.history.report import changed_rows, reported_items
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.index.past import Past
@@ -27,7 +27,7 @@ from p2pledger.oversight.reports.trail.evidence import Candidates, Place, select
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed
 from p2pledger.oversight.reports.trail.selected import activity_of
 from p2pledger.oversight.reports.trail.steps import Evidence, Step, step_of
-from p2pledger.oversight.reports.trail.subject import Subject
+from p2pledger.oversight.reports.trail.subject import RECORDS, Subject
 from p2pledger.primitives.chain.blocks import Header
 
 
@@ -75,6 +75,10 @@ def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | 
 
     def causes(changed: Collection[Place]) -> set[int | None]:
         found = {index for index, item in reported_items(outcome, block.batches) if _touches(item, subject, changed)}
+        if subject.kind not in RECORDS:  # The index marks those that name an instruction like those that change it.
+            instructions = {key for table, key in changed if table is Table.INSTRUCTIONS}
+            unusual = unusual_transactions(outcome, block.batches) if instructions else ()
+            found.update(index for index, data in unusual if not instructions.isdisjoint(IDENTIFIER.findall(data)))
         return found if set(changed).isdisjoint(retired_places(outcome)) else {*found, None}
 
     rows = ((row.table, row.key) for row in changed_rows(block.before, outcome.version, without=BOOKKEEPING))
