@@ -494,10 +494,9 @@ def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     assert "cannot read the mapping" in command(desk, *options).stderr
     assert command(desk, *options, "--dry-run").exit_code == 2
     assert command(desk, *options).exit_code == 2, "an open question decides nothing"
-    fill(Sens="side", Quantité="quantity", Pupitre="ignore")
-    assert "[values.side]" in command(desk, *options).stdout
-    with mapping.open("a", encoding="utf-8") as file:
-        file.write(f'[values.side]\nVente = "sell"\n[values.party]\n"QT 基金" = "{BO}"\n')
+    for key, proposal in {"Sens": "side", "Quantité": "quantity", "Pupitre": "ignore", "Vente": "sell"}.items():
+        assert f'"{key}" = "{proposal}"  # proposed' in mapping.read_text(encoding="utf-8")
+    fill(**{"QT 基金": BO})
     assert command(desk, path, "--mapping", mapping).exit_code == 0
     run(desk, trade("B", quantity=4, amount="20.50"), format=Format(defaults={"party": BO})).check()
     settle_all(desk, BO, 4)
