@@ -112,6 +112,8 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more["import"] = ["blotter.csv", "--dry-run"]
     more["keys rotate"] = ["--overlap", "0"]
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
+    Path("positions.csv").write_text(f"ISIN,Quantity\n{BOND},1\n")
+    special["account compare"] = {"files": "positions.csv"}
     with sync.connect(market) as ledger:
         entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}
         with accept_risk("dropped-item"):

@@ -165,6 +165,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     # Reports read files, and messages are XML: their own tests ask them about the past.
     of_nodes = {name for name in with_at(get_command(app)) if not name.startswith(("report ", "message "))}
     of_nodes.remove("contract check")  # It reads a file too.
+    of_nodes.remove("account compare")  # Likewise (services/importing/test_comparing.py).
     of_nodes.remove("application query")  # It needs an application (cluster/test_application_reads.py).
     assert of_nodes == set(ASKED), "say here how a new command is asked"
     ledger, place = cluster.ledger("broker-1"), ("--directory", cluster.directory)
