@@ -324,6 +324,7 @@ class Reason(IntEnum):
     KEY_REUSED = 511, "The idempotency key was already used: for other terms, or by another route."
     AMBIGUOUS_AFFIRMATION = 570, "The account may have instructed this trade too, so it could settle twice."
     ALREADY_MATCHED = 571, "The instruction is matched, so only both sides together can cancel and replace it."
+    PRICE_UNCLEAR = 572, "A money leg could be the price or a charge. Mark each money leg as one of them."
     ALREADY_BOOKED = 580, "A deal of the two firms with the same terms is already booked."
     UNKNOWN_BOOKING = 581, "The other firm has no such booking, or it is paired, or its draft is still open."
     UNKNOWN_APPROVAL = 585, "This account has no such approval request."

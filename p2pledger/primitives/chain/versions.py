@@ -255,6 +255,11 @@ class Gate(Enum):
         "A new version of an application counts its computation, and calls share a block's steps.",
     )
 
+    DEFINED_PRICE = 10, "A trade's price passes between its traders or is marked; every other money leg is a charge."
+    EXACT_LINKS = 10, "A link without a reference needs the side's own accounts, and a reference belongs to its venue."
+    SIDES_CAN_BE_WITHDRAWN = 10, "A firm can cancel any unmatched side, and the hold that it has passed on ends too."
+    BOUNDS_DECIDE_NOTHING = 10, "No lock, exposure, close-out or retry is decided by a search's bound or by a delay."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description
