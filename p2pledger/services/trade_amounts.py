@@ -8,6 +8,9 @@ Imports, FIX and ISO 20022 translate their notations into ``TradeAmounts``, and 
 
 Signs are the buyer's: an amount is positive if it raises the payment. Accrued interest is negative ex-coupon, and a
 charge that the seller bears is negative. A stated net amount is paid as it is; the other numbers only check it.
+
+These formats do not say who receives a charge, so the whole net amount is the price. A side that names a venue must
+have that venue's price, and is therefore refused if its payment may include a charge.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ from typing import Final, NamedTuple
 from p2pledger.primitives.decimals import EXACT, make_context
 from p2pledger.primitives.text.amounts import amount_of
 
+CHARGES_AT_A_VENUE: Final = "a side of a venue's trade must have the venue's price, without commissions, fees or taxes"
+STATE_CHARGES_HINT: Final = "Commands, the library and HTTP can state charges with their payees"
 _SHOWN: Final = make_context(24)
 _ONE: Final = Decimal(1)
 
@@ -87,6 +92,23 @@ class TradeAmounts(NamedTuple):
             return self.net.value
         with localcontext(EXACT):
             return sum((amount.value for _, amount in self._net_terms()), Decimal(0))
+
+    def may_include_charges(self) -> bool:
+        """Return whether there is a charge, and the other numbers do not show that the payment excludes it.
+
+        They show that if the price and the interest alone give the net amount, within half of the smallest charge.
+        """
+        sizes = [each.value.copy_abs() for each in self.charges if each.value]
+        if not sizes:
+            return False
+        with localcontext(EXACT):
+            try:
+                terms = self._replace(charges=())._net_terms()
+            except UnknownFaceValue, ForeignCurrency:
+                return True
+            if self.net is None or not terms:
+                return True
+            return 2 * abs(sum(amount.value for _, amount in terms) - self.net.value) >= min(sizes)
 
     def check(self) -> None:
         """Raise ``Mismatch``, which shows the sum, unless all stated numbers agree within their rounding."""

@@ -93,12 +93,13 @@ class StatedAmounts(NamedTuple):
 
 
 class Legs(NamedTuple):
-    """A row's units and payment, as decimal texts."""
+    """A row's units and payment, as decimal texts. ``has_charges``: the payment may include charges."""
 
     quantity: str
     amount: str
     doubt: Doubt | None = None
     is_face_amount: bool = False
+    has_charges: bool = False
 
 
 def plain_text(number: Decimal) -> str:
@@ -346,7 +347,8 @@ def _legs(
         reading, doubt = reading._replace(face_value=Decimal(1)), doubt or NO_FACE_VALUE
     if not (row.quantity_type or row.price or row.dirty_price) and _may_be_face_amount(reading, payment):
         doubt = doubt or UNITS_OR_FACE
-    return Legs(convert_face_amount(reading), plain_text(payment), doubt, reading.is_face_amount)
+    has_charges = reading.may_include_charges()
+    return Legs(convert_face_amount(reading), plain_text(payment), doubt, reading.is_face_amount, has_charges)
 
 
 def _may_be_face_amount(in_units: TradeAmounts, payment: Decimal) -> bool:

@@ -74,7 +74,7 @@ class ImportedTrade(NamedTuple):
 
     ``action``: "", ``AMEND``, ``CANCEL`` or ``REPLACE``. With ``needs_original``, the trade that it corrects must be
     on the ledger. ``written``: the reference as the file has it, if that is not its plain form. ``doubt``: a column,
-    and the cause for which the row cannot enter as a new trade.
+    and the cause for which the row cannot enter as a new trade. ``has_charges``: the amount may include charges.
 
     ``own`` is the seller or the buyer, if the row is known to be from its firm's books.
 
@@ -101,6 +101,7 @@ class ImportedTrade(NamedTuple):
     written: str = ""
     version: int = 0
     doubt: tuple[str, str] | None = None
+    has_charges: bool = False
     by: bytes = b""
     common_reference: str = ""
     is_daily: bool = False

@@ -6,7 +6,10 @@ A file states it in one of three ways:
     ``COLUMN``        in the column place_of_trade. A cell that names none gets a warning
     ``DESCRIPTION``   in a column such as Venue or MIC
 
-A description never makes a row fail, and never turns a row of both sides into a side.
+A description may name an unknown place, and never turns a row of both sides into a side.
+
+A new row that names a venue in any of these ways is refused if its payment may include charges. It would not equal
+the venue's trade, so a side would wait for ever, and a row of both sides would settle beside that trade.
 """
 
 from __future__ import annotations
@@ -22,8 +25,16 @@ from p2pledger.services.importing.booking import DERIVED_REFERENCE, ImportedTrad
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.staging import BadCell
 from p2pledger.services.importing.vocabulary import DESCRIPTION, OPTION, PLACE_OF_TRADE
+from p2pledger.services.trade_amounts import CHARGES_AT_A_VENUE, STATE_CHARGES_HINT
 
 _MAX_NAMED: Final = 10
+_HAS_CHARGES: Final = (
+    "charge",
+    (
+        f"the payment may include it, but {CHARGES_AT_A_VENUE}. "
+        f'In a mapping, set charges = "separate", and ignore an amount that includes them. {STATE_CHARGES_HINT}'
+    ),
+)
 
 
 class Places:
@@ -50,6 +61,8 @@ class Places:
         if place.venue and source != DESCRIPTION and not self._can_be_side(trade):
             cause = "only one firm's side can name a venue. Give --own-side and --party, and each row a reference"
             raise BadCell(PLACE_OF_TRADE, cause)
+        if place.venue and trade.has_charges:
+            trade = trade._replace(doubt=trade.doubt or _HAS_CHARGES)
         return trade._replace(venue=place.venue, otc=place.otc, is_place_explicit=source != DESCRIPTION)
 
     def declare_separate(self, trade: ImportedTrade) -> ImportedTrade:

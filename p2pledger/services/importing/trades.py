@@ -218,14 +218,14 @@ class Trades:
             )
         if asset.kind == AssetKind.MONEY and (money_fault := row.data[17]):
             raise BadCell("quantity", money_fault)
-        doubt, quotation = None, await market.quotation(asset.asset)
+        doubt, has_charges, quotation = None, False, await market.quotation(asset.asset)
         if not amounts and quotation.quantity_type == FACE:
             amounts = StatedAmounts(quantity, quantity_type=row.data[16], amount=(amount, "", 2))
         if amounts:
             stated = StatedAmounts(*amounts)
             if asset.kind == AssetKind.MONEY:
                 stated = stated._replace(quantity_type=UNITS)
-            quantity, amount, doubt, _ = resolve_trade(stated, self._format, quotation, money.decimals)
+            quantity, amount, doubt, _, has_charges = resolve_trade(stated, self._format, quotation, money.decimals)
         legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
         if calendar not in market.calendars:
             known = suggest_name(calendar, list(filter(None, market.calendars)))
@@ -237,8 +237,8 @@ class Trades:
             settle_day = market.add_business_days(trade_day, int(settles[2:]), calendar, asset.asset)
         elif (settle_day := _parse_day(settles)) < trade_day:
             raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
-        days, (action, needs_original, written) = (trade_day, max(settle_day, self._first_day)), marks
-        return ImportedTrade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written, 0, doubt)
+        days = trade_day, max(settle_day, self._first_day)
+        return ImportedTrade(salt, reference, *days, *sides, *legs, calendar, *marks, 0, doubt, has_charges)
 
     def _earlier(self, salt: bytes, action: str) -> Row | None:
         """Return the earlier row with the same reference, or None if the new row may not repeat that reference.

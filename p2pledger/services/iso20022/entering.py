@@ -66,7 +66,7 @@ from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.definitions import fetch_definitions
 from p2pledger.services.face_values import face_value_of
-from p2pledger.services.iso20022.amounts import check_amounts
+from p2pledger.services.iso20022.amounts import MessageAmounts
 from p2pledger.services.iso20022.identifiers import Identifiers, spellings_of
 from p2pledger.services.iso20022.inbox import Inbox, Message
 from p2pledger.services.iso20022.incoming import (
@@ -263,10 +263,7 @@ class Gateway:
             else:
                 try:
                     instruct = await self._instruct(request)
-                    if self.settings.check_amounts and request.amount and request.transaction_type == "TRAD":
-                        trade = self._identifiers.amounts(request, instruct.legs[0].asset)
-                        decimals = self.names.decimals[instruct.legs[-1].asset]
-                        check_amounts(envelope.document[0], trade, decimals, pays=request.pays)
+                    self._check_payment(envelope, request, instruct)
                 except Rejected:
                     if not await self._has_sent(message, request, account):
                         raise
@@ -285,6 +282,19 @@ class Gateway:
         if tx_id:
             self.inbox.mark_replaced(message, tx_id)
         return _Result("entered", without_effect(envelope.document, has_place=has_place))
+
+    def _check_payment(self, envelope: Envelope, request: Request, instruct: Instruct) -> None:
+        """Raise Rejected if a message's other amounts show that its settlement amount is not the trade's price."""
+        is_checked = self.settings.check_amounts and request.transaction_type == "TRAD"
+        if not request.amount or not (is_checked or instruct.venue):
+            return
+        trade = self._identifiers.amounts(request, instruct.legs[0].asset)
+        decimals = self.names.decimals[instruct.legs[-1].asset]
+        amounts = MessageAmounts.read(envelope.document[0], trade, decimals, pays=request.pays)
+        if instruct.venue:
+            amounts = amounts.without_charges()
+        if is_checked:
+            amounts.check()
 
     def _find_objection(self, message: Message, envelope: Envelope, voted: Sequence[Definition]) -> Rejected | None:
         """Return why the present vote or schemas keep a message from being submitted, if they do.

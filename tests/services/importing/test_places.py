@@ -140,3 +140,17 @@ def test_more_equal_rows_than_one_query_holds_book_each_trade_once(market, monke
     report = market.run(market.blotter(*(f"{at},1,{VENUE}" for at in range(5)), header="Venue"), format=Format())
     assert (entered(report), report.drafts) == (5, {})
     assert sorted(status for _, status in market.places(*"01234")) == ["awaits_report"] * 2 + ["matched"] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("header", ["place_of_trade", "Venue"])
+def test_a_row_that_names_a_venue_has_no_charges_in_its_payment(market, header):
+    market.report(1)
+    rows = f"a,1,10,0.25,9.75,{VENUE}", f"b,2,10,0,10,{VENUE}", "c,4,10,0.25,9.75,OTC"
+    rows += (f"excluded,8,10,0.25,10,{VENUE}",)
+    path = market.blotter(*rows, header=f"Gross Amount,Commission,Net Amount,{header}")
+    path.write_text(path.read_text().replace(",amount,", ",").replace("CNY@ICBC,10,", "CNY@ICBC,"))
+    [problem] = market.run(path).problems
+    assert (problem.row, problem.column, "the venue's price" in problem.cause) == (2, "charge", True)
+    report = market.run(path, format=Format(own_side=True, charges="separate", ignore=("Net Amount",)))
+    assert [(each.reference, each.their_reference) for each in report.paired] == [("a", "V0")]

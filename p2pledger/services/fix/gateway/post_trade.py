@@ -45,7 +45,7 @@ from p2pledger.services.fix.gateway.fields import (
 from p2pledger.services.fix.gateway.market import Market, code_of
 from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.tags import Tag
-from p2pledger.services.trade_amounts import Amount, Mismatch, TradeAmounts
+from p2pledger.services.trade_amounts import CHARGES_AT_A_VENUE, STATE_CHARGES_HINT, Amount, Mismatch, TradeAmounts
 
 _log: Final = logging.getLogger("p2pledger.fix")
 _BUSINESS_DAYS: Final = {"1": 0, "2": 1, "3": 2, "4": 3, "5": 4, "9": 5}
@@ -184,7 +184,7 @@ def _quantity(fields: Fields, tag: Tag, notation: TradeAmounts, decimals: int) -
     return int(count)
 
 
-def _charges(market: Market, report: Message, currency: str) -> tuple[Amount, ...]:
+def _charges(market: Market, report: Message, currency: str, place: StatedPlace) -> tuple[Amount, ...]:
     """Return the commissions and fees that the net money includes: a buyer's are added, and a seller's deducted."""
     found = []
     is_foreign = any(text != currency for tag, text in walk(report) if tag in (_COMM_CURRENCY, Tag.MiscFeeCurr))
@@ -192,6 +192,9 @@ def _charges(market: Market, report: Message, currency: str) -> tuple[Amount, ..
         for fields, tag in (side, Tag.Commission), *((each, Tag.MiscFeeAmt) for each in side.group(Tag.NoMiscFees)):
             if tag not in fields or not (value := fields.decimal(tag)):
                 continue
+            if place.venue:
+                what = f"{named(tag)} is not supported if {named(Tag.LastMkt)} names a venue"
+                raise Refusal(Cause.UNSUPPORTED, f"{what}: {CHARGES_AT_A_VENUE}. {STATE_CHARGES_HINT}", tag)
             is_commission = tag == Tag.Commission
             is_absolute = not is_commission or side.get(Tag.CommType) == "3"
             if market.is_venue or side is report or not is_absolute or is_foreign or Tag.NetMoney not in side:
@@ -274,7 +277,8 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Currency)} is missing")
     money = await market.asset(currency, [book.money] if book else [])
     notation = await _notation(market, report, security, book, requires_face_value=session.requires_face_value)
-    notation = notation._replace(charges=_charges(market, report, currency))
+    place = await market.place_of_trade(report, security) or StatedPlace()
+    notation = notation._replace(charges=_charges(market, report, currency, place))
     quantity = _quantity(report, Tag.LastQty, notation, market.decimals(security))
     cash = _cash(report, Tag.LastQty, Tag.LastPx, notation, market.decimals(money))
     calendar, trade_day = await market.calendar(security), day(report, Tag.TradeDate)
@@ -289,7 +293,6 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
     legs = Leg(seller, buyer, security, quantity), Leg(buyer, seller, money, cash)
     if market.is_venue:
         return Instruct(by, salt, Origin.VENUE, b"", reference, trade_day, settle_day, calendar.name, 0, 2, legs)
-    place = await market.place_of_trade(report, security) or StatedPlace()
     return build_side(
         by,
         seller if by == buyer else buyer,

@@ -217,3 +217,22 @@ async def test_a_venue_cannot_report_a_trade_twice(site):
         await one.expect("AR", TrdRptStatus=0)
         other.trade("5", BUYER, SELLER)
         await other.expect("AR", "the ledger has this trade", TrdRptStatus=1)
+
+
+@pytest.mark.slow
+@versions
+async def test_a_side_that_names_a_venue_has_no_charges(site, version):
+    tenant = site.tenant("broker-1", session("B", ["broker-1"], ["trade_capture"], version), venue=VENUE)
+    commission = {"Commission": "0.01", "CommType": 3, "NetMoney": "1025.01"}
+    fee = {"NoMiscFees": [{"MiscFeeAmt": 2}], "NetMoney": 1_027}
+    cases = [
+        (VENUE, commission, 1, "Commission (12) is not supported if LastMkt (30) names a venue"),
+        (VENUE, fee, 1, "MiscFeeAmt (137) is not supported if LastMkt (30) names a venue"),
+        (VENUE, {"Commission": 0, "CommType": 3, "NetMoney": 1_025}, 0, f"it waits for the report of {VENUE}"),
+        ("XOFF", commission, 0, "unmatched"),
+        (None, fee, 0, "unmatched"),
+    ]
+    async with site.gateway(tenant), site.trader("B", "broker-1", version) as buyer:
+        for number, (place, charges, status, text) in enumerate(cases):
+            buyer.trade(f"C{number}", BUYER | charges, SELLER, LastMkt=place, TrdMatchID=f"{site.symbol}-{number}")
+            await buyer.expect("AR", text, TrdRptStatus=status)
