@@ -22,7 +22,7 @@ OUTCOMES = (
 )  # fmt: skip
 FAULTS = {
     "does not deliver": (agreement, "with_missed_transformations", lambda books, place, identifier, row: row),
-    "waits although|makes a second trade": (placing, "_follow_decision", lambda *_, **__: False),
+    "waits although|makes a second trade": (placing, "decide_side", lambda *_: decision.Decision(decision.Answer.NEW)),
     "paired beside|waits beside": (decision, "doubted_trade", lambda *_: b""),
     "a second trade beside": (venue_reports, "decide_report", lambda *_: decision.Decision(decision.Answer.NEW)),
     "lost before its deadline": (rejections, "MAX_UNMATCHED_DAYS", 0),
