@@ -112,6 +112,7 @@ def run_in(folder, tests):
     (folder / "rules.py").write_text(RULES)
     (folder / "test_rules.py").write_text(tests)
     environment = {**os.environ, "PYTHONPATH": str(REPOSITORY), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    environment["PYTHONDONTWRITEBYTECODE"] = "1"  # A cached file would hide an edit of equal length in the same second.
     return subprocess.run([sys.executable, "-c", RUN], cwd=folder, env=environment, capture_output=True, text=True)
 
 
