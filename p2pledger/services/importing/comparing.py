@@ -14,6 +14,7 @@ from typing import Any
 import trio
 
 from p2pledger.client.access.remote import RemoteNetwork
+from p2pledger.client.api.reading.customers import fetch_customer_holdings
 from p2pledger.client.api.reading.index import open_historical
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.arguments import copy_signature
@@ -158,6 +159,8 @@ class _Positions:
         self._foreign_codes: dict[str, str] = {}
         """The local codes of such ISINs."""
         self._names: dict[bytes, str] = {}
+        self._by_name: dict[Position, Row] = {}
+        """The first row of each position whose party is given by name, which may mean an account at a broker."""
 
     async def read(self) -> None:
         staging, market = self._staging, self._market
@@ -205,11 +208,15 @@ class _Positions:
             if legs.doubt:
                 raise BadCell(*legs.doubt)
             quantity = legs.quantity
+        if party.lower() != account.hex():
+            self._by_name.setdefault((account, line.asset), row._replace(data=None))
         self._stated[account, line.asset] = EXACT.add(self._stated[account, line.asset], Decimal(quantity))
 
     async def compare(self, at: str | int, registers: Collection[str]) -> Comparison:
         market, stated = self._market, self._stated
         held, heights = await self._fetch_holdings(at)
+        if self._staging.problem_count:
+            return Comparison()
         lists_money = any(market.assets[asset].kind == AssetKind.MONEY for _, asset in stated)
 
         def is_expected(asset: bytes) -> bool:
@@ -240,19 +247,18 @@ class _Positions:
         """Return the readable holdings of the files' accounts, and the height for each register."""
         market = self._market
         if at == "":
-            return await self._read_accounts(market.client), {}
+            return await self._read_accounts(market.client, market.assets), {}
         by_calendar = defaultdict[str, list[bytes]](list)
         for asset in market.assets:
             by_calendar[market.register_calendar(asset).name].append(asset)
         held, heights = dict[Position, int](), dict[str, int]()
         for assets in by_calendar.values():
             async with open_historical(market.client, at, register=assets[0][12:]) as past:
-                found, wanted = await self._read_accounts(past), set(assets)
-                held |= {place: units for place, units in found.items() if place[1] in wanted}
+                held |= await self._read_accounts(past, set(assets))
                 heights |= dict.fromkeys(map(_register_of, assets), past.of.height)
         return held, heights
 
-    async def _read_accounts(self, source: Queries) -> dict[Position, int]:
+    async def _read_accounts(self, source: Queries, assets: Collection[bytes]) -> dict[Position, int]:
         found: dict[Position, int] = {}
         for account in self._names:
             try:
@@ -261,9 +267,30 @@ class _Positions:
                 if error.code not in ("not_entitled", "unknown_account"):  # It may have been opened later.
                     raise
                 continue
-            known = (line for line in lines if line.asset in self._market.assets)
+            known = (line for line in lines if line.asset in assets)
             found |= {(account, line.asset): line.free + line.locked for line in known}
+        differing = {
+            place
+            for place in self._by_name
+            if place[1] in assets
+            and self._stated[place] != amount_of(found.get(place, 0), self._market.assets[place[1]].decimals)
+        }
+        await self._refuse_if_at_brokers(source, differing)
         return found
+
+    async def _refuse_if_at_brokers(self, source: Queries, differing: set[Position]) -> None:
+        """Refuse a customer's row that differs from her own account, if it may state her units at a broker."""
+        for account in sorted({account for account, _ in differing}):
+            at_brokers = await fetch_customer_holdings(source, account)
+            for line in {each.asset: each for each in at_brokers if each.free or each.locked}.values():
+                if (account, line.asset) not in differing:
+                    continue
+                customer, broker = self._names[account], (await source.party(line.broker)).name
+                remedy = f"Compare the account of {broker}" if line.is_share else f"Write {broker}/{customer}"
+                cause = f"{customer} holds {asset_text(line.asset)} at {broker}, so the account is in doubt. {remedy}"
+                self._staging.fail(
+                    self._by_name[account, line.asset], "party", f"{cause}, or {account.hex()} for her own account"
+                )
 
 
 def _register_of(asset: bytes) -> str:

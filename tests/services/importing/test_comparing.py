@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.services.importing import Format, compare_positions_sync
+from p2pledger.services.importing import Format, compare_positions_sync, import_market_sync
 from tests.services.importing.imports import ANN, BO, BOND, TODAY, Desk, started
 from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
@@ -61,6 +61,22 @@ def test_each_kind_of_break_is_listed(desk):
     by_code = compare(desk, f"{ANN};OS;5000", header="Account;Symbol;Face Amount", beside=[codes], registers=["CCDC"])
     assert by_code.check().compared == 1
     assert desk.transactions() == sent
+
+
+def test_a_customers_name_is_refused_where_it_may_mean_her_account_at_a_broker(desk):
+    desk.run().check()
+    (parties := desk.folder / "customers.csv").write_text("name,roles,country,broker\nCarla,investor,DE,broker-1\n")
+    (holdings := desk.folder / "held.csv").write_text(f"party,instrument,quantity\nbroker-1/Carla,{BOND},30\n")
+    import_market_sync([parties, holdings], desk.cluster.directory).check()
+    with desk.ledger() as ledger:
+        own = ledger.names().accounts["Carla"].hex()
+
+    [problem] = compare(desk, f"Carla;{BOND};30").problems
+    assert (problem.row, problem.column) == (2, "party")
+    assert f"Write broker-1/Carla, or {own}" in problem.cause
+    assert compare(desk, f"broker-1/Carla;{BOND};30", f"Carla;{BOND};0").ok
+    assert breaks(compare(desk, f"{own};{BOND};30")) == [("Carla", f"{BOND}@CCDC", 30, 0)]
+    assert breaks(compare(desk, "Carla;CNY;3")) == [("Carla", "CNY@ICBC", 3, 0)]
 
 
 def test_the_command_drafts_a_mapping_and_lists_the_breaks(desk):
