@@ -190,14 +190,30 @@ class Reader:
         An open network gives no such right. Raises OutdatedRights if only an outdated state gives it.
         """
         entitled = (party for party, _ in entitled_to(self._books, account, asset))
-        is_entitled = (
-            self.all_because == NODES
-            or any(map(self.signs_for, filter(None, (customer, *entitled))))
-            or (not self.is_guest and any(is_supervisor(self._books, party) for party in self.parties()))
-        )
+        is_entitled = self._knows_all_customers or any(map(self.signs_for, filter(None, (customer, *entitled))))
         if is_entitled:
             self.require_current()
         return is_entitled
+
+    @cached_property
+    def _knows_all_customers(self) -> bool:
+        return self.all_because == NODES or (
+            not self.is_guest and any(is_supervisor(self._books, party) for party in self.parties())
+        )
+
+    def may_know_customer_in(self, table: int, key: bytes) -> bool:
+        """Return False for a row that tells of a broker's customer whom the reader may not know."""
+        if table == Table.HOLDER_SUMS:
+            return self._knows_all_customers
+        if table == Table.BENEFICIARIES:
+            return self.looks_through(key[:32], key[32:48], key[48:])
+        if not is_private_row(table, key):
+            return True
+        if key[0] == SubAccount.kind:
+            return self.looks_through(key[1:33])
+        books, is_by_customer = self._books, key[0] == SubAccountByCustomer.kind  # These rows are never deleted.
+        row = books.row(SubAccountByCustomer, key) if is_by_customer else books.row(SubAccountByOmnibus, key)
+        return row is not None and self.looks_through(row.account)
 
     def require_current(self) -> None:
         """Raise OutdatedRights if the state may lack a withdrawal. Call it for what an open network still hides."""

@@ -9,7 +9,6 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.parties import SubAccount, SubAccountByCustomer, SubAccountByOmnibus
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.settlement.legs.fees import hidden_legs
@@ -17,7 +16,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.history.marks import OF_INSTRUCTIONS, is_bookkeeping
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import TABLES, Reader, Visibility, is_private_row
+from p2pledger.market.reading.readers import TABLES, Visibility
 from p2pledger.market.serving import contents
 from p2pledger.oversight.reports.trail.steps import Evidence, Executed, Witness
 from p2pledger.oversight.reports.trail.subject import Subject
@@ -97,23 +96,9 @@ def _contract_causes(block: Candidates, identifier: bytes) -> set[int | None]:
     }
 
 
-def _may_know_customer(scope: Reader, block: Candidates, table: Table, key: bytes) -> bool:
-    """Return False for a row that names a broker's customer to a reader without that right, as in an open network."""
-    if table is Table.BENEFICIARIES:
-        return scope.looks_through(key[:32], key[32:48], key[48:])
-    if not is_private_row(table, key):
-        return True
-    if key[0] == SubAccount.kind:
-        return scope.looks_through(key[1:33])
-    after = Books(block.after)  # These rows are never deleted.
-    is_by_customer = key[0] == SubAccountByCustomer.kind
-    row = after.row(SubAccountByCustomer, key) if is_by_customer else after.row(SubAccountByOmnibus, key)
-    return row is not None and scope.looks_through(row.account)
-
-
 def _may_read(read: Reading, block: Candidates, table: Table, key: bytes) -> bool:
     if read.scope.reads_all:
-        return _may_know_customer(read.scope, block, table, key)
+        return read.scope.may_know_customer_in(table, key)
     if is_order(table, key) and (found := order_in(key, Books(block.before), Books(block.after))):
         return read.scope.may_read_any((found[0].account, found[1].venue))
     if table is Table.ORDER_BOOKS:

@@ -30,7 +30,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
-from itertools import islice
+from itertools import islice, starmap
 from typing import IO, Final
 
 from p2pledger import core
@@ -51,6 +51,7 @@ from p2pledger.market.history.marks import BOOKKEEPING
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import retirement_of
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.readers import NODES
 from p2pledger.market.rule import Refused
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed, marked_heights
@@ -169,17 +170,41 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
     """Yield the records of the proof of an audit trail, above the height ``after`` up to the height of ``read``.
 
     That height must be at most ``provable_height``. Raises InvalidInput ``not_entitled`` unless the reader may read
-    everything, or ``no_certificate``.
+    everything, and may know each customer that the proof would reveal. Raises InvalidInput ``no_certificate``.
     """
     if not read.scope.reads_all:
-        why = "a proof that a record did not exist reveals the neighbouring record, which may be somebody else's"
-        hint = "Ask an auditor or a node's operator, or prove a holding: p2pledger proof holdings"
-        raise InvalidInput(
-            "this proof is available only to those who may read the whole ledger",
-            why=why,
-            hint=hint,
-            code="not_entitled",
-        )
+        raise _not_entitled("this proof is available only to those who may read the whole ledger")
+    for record in _all_records(past, read, subject, after):
+        if read.scope.all_because != NODES and not all(starmap(read.scope.may_know_customer_in, _revealed(record))):
+            raise _not_entitled("this proof would reveal a broker's customer whom you may not know")
+        yield record
+
+
+def _not_entitled(what: str) -> InvalidInput:
+    why = "a proof that a record did not exist reveals the neighbouring record, which may be somebody else's"
+    hint = "Ask an auditor or a node's operator, or prove a holding: p2pledger proof holdings"
+    return InvalidInput(what, why=why, hint=hint, code="not_entitled")
+
+
+def _revealed(record: _Record) -> Iterator[_Place]:
+    """Yield the rows that a record's proofs show, including the neighbours that prove an absence."""
+    match record:
+        case ("step" | "trade_ends", *_, tuple(before), tuple(after)):
+            row_proofs = before + after
+        case ("close", tuple(rows)):
+            row_proofs = rows
+        case ("ends", *ends):
+            row_proofs = tuple(ends)
+        case _:
+            return
+    for data in row_proofs:
+        assert isinstance(data, bytes)
+        table, _, proof = proofs.parse(data)
+        if proof.leaf is not None:
+            yield table, proof.leaf[0]
+
+
+def _all_records(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[_Record]:
     yield "trail", _FORMAT, subject.kind, subject.name, subject.marks, tuple(sorted(subject.holdings))
     done = 0
     if is_indexed(past, subject, after):
