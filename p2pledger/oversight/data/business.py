@@ -49,8 +49,7 @@ def postings(source: Source) -> Iterator[Row]:
             hint=hint,
             code="index_behind",
         )
-    found = source.index.entries_between(selection.first, selection.last, source.accounts or None, explained=True)
-    for height, accounts in groupby(found, itemgetter(0)):
+    for height, accounts in groupby(source.entries(explained=True), itemgetter(0)):
         ids = source.index.receipts(height)[0]
         entries: Iterator[tuple[bytes, Any]] = ((account, each) for _, account, own in accounts for each in own)
         shown = (each for each in entries if each[1][1] == 0 and source.shows(height, each[1][2], each[0]))

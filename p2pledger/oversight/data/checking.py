@@ -136,9 +136,12 @@ def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> 
         raise PeerFault(f"the 'ledger' table proves blocks only up to height {proved_height}", code="no_proof")
     asset = asset_id(manifest.asset) if manifest.asset else part.asset
     selection = Selection(part.first, part.last, asset, bytes.fromhex(manifest.party))
-    outdated = _compare_any_release(part.path, table, Source(past, selection))
+    source = Source(past, replace(selection, has_customers=manifest.has_customers))
+    outdated = _compare_any_release(part.path, table, source)
     filters = " and ".join(filter(None, (manifest.asset, manifest.party)))
     proved = f"all rows about {filters}" if filters else "all rows"
+    if not manifest.has_customers and any(source.customers_accounts(part.last)):
+        proved += ", without its customers' sub-accounts"
     column = "venue" if table.name in _TRADES else "reason"
     return f"{proved}, except for an earlier release's {column}: {outdated}" if outdated else proved
 

@@ -74,6 +74,8 @@ class Manifest:
     reader: str
     height: int
     block_id: str
+    has_customers: bool = False
+    """Whether ``party`` selects the sub-accounts of its customers too. Manifests before 0.8.0 lack this field."""
 
     @classmethod
     def read(cls, folder: Path) -> Manifest:
@@ -81,7 +83,7 @@ class Manifest:
         path = folder / MANIFEST_FILE
         try:
             found = cls(**parse_json(decode_text(read_bounded(path), str(path))))
-            if [type(value) for value in asdict(found).values()] != [str, int, str, str, str, int, str]:
+            if [type(value) for value in asdict(found).values()] != [str, int, str, str, str, int, str, bool]:
                 raise ValueError("a field has the wrong type")
             if len(bytes.fromhex(found.party)) not in (0, 32) or not 0 <= found.height < 2**63:
                 raise ValueError("a field is out of range")
@@ -274,6 +276,7 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
         selection.reader if source.scope else "",
         selection.last,
         source.block(selection.last).id.hex(),
+        selection.has_customers,
     )
     if any(parts_in(out, table, form) for form in formats.FORMATS):
         found = Manifest.read(folder)
@@ -284,6 +287,8 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
         ]
         if (source.index.block_at(found.height) or b"").hex() != found.block_id:
             differences.append(f"its block of height {found.height} is not in this index")
+        elif not found.has_customers and any(source.customers_accounts(found.height)):
+            differences.append("an earlier release wrote it without the sub-accounts of the party's customers")
         if differences:
             what = "the folder holds a different export"
             raise InvalidInput(what, where=str(folder), why=differences[0], hint=_ELSEWHERE, code="other_export")

@@ -14,12 +14,13 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table
-from p2pledger.market.conditions.parties import Owner, accounts_of, sub_accounts_of
+from p2pledger.market.conditions.parties import Owner, accounts_of, sub_accounts_in, sub_accounts_of
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.reader import IndexReader, PastState
 from p2pledger.market.reading.readers import Reader
+from p2pledger.oversight.reports.selection import MAX_ACCOUNTS
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.codec import decode_trusted
+from p2pledger.primitives.codec import Value, decode_trusted
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.storage import Pruned
@@ -45,6 +46,9 @@ class Selection:
 
     ``asset`` and ``party`` filter the rows; ``party`` may be a single account. ``key`` and ``reader`` are the public
     key and name of the reading member. Without them the node's operator reads everything.
+
+    A broker's rows include those of its customers' sub-accounts. ``has_customers`` is false only for checking an export
+    that was stored without them.
     """
 
     first: int
@@ -53,6 +57,7 @@ class Selection:
     party: bytes = b""
     key: bytes = b""
     reader: str = ""
+    has_customers: bool = True
 
 
 class Source:
@@ -73,11 +78,13 @@ class Source:
         self.scope = None if scope is None or scope.reads_all else scope
         """The reader's rights; None if they are unlimited."""
         self.is_whole = not (selection.asset or selection.party or self.scope)
-        self.accounts = {selection.party, *accounts_of(self.books, selection.party)} if selection.party else set()
-        """The accounts of the selected party after the last block."""
+        self._own = {selection.party, *accounts_of(self.books, selection.party)} if selection.party else set()
         at_brokers = sub_accounts_of(self.books, selection.party) if selection.party else ()
         self._sub_accounts = {each for each in at_brokers if scope is None or scope.looks_through(each)}
-        self.accounts |= self._sub_accounts
+        self.accounts = self._own | self._sub_accounts
+        """The accounts of the selected party after the last block, and those of its customers."""
+        if selection.has_customers:
+            self.accounts.update(self.customers_accounts(selection.last))
         self.instructions: Sequence[bytes] | None = None
         """The instructions to which the open trades are limited, in order; None for all."""
         self._owners = Owners(past.index, self.scope)
@@ -98,6 +105,19 @@ class Source:
         part.instructions = instructions
         return part
 
+    def customers_accounts(self, height: int) -> Iterator[bytes]:
+        """Yield the sub-accounts that the selected party keeps for its customers after a block."""
+        books = Books(self.index.at(height))
+        return (account for omnibus in self._own for _, account in sub_accounts_in(books, omnibus))
+
+    def entries(self, *, explained: bool = False) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
+        """Yield (height, account, entries) of the selected blocks, for the party's accounts or else for all."""
+        first, last, accounts = self.selection.first, self.selection.last, self.accounts
+        if 0 < len(accounts) <= MAX_ACCOUNTS:
+            return self.index.entries_between(first, last, accounts, explained=explained)
+        found = self.index.entries_between(first, last, None, explained=explained)
+        return (each for each in found if each[1] in accounts) if accounts else found
+
     def owners(self, accounts: Iterable[bytes] = ()) -> Owners:
         """Return the owners of all accounts, having fetched those of these accounts in bulk."""
         self._owners.fetch(accounts)
@@ -113,8 +133,11 @@ class Source:
 
     @property
     def party_accounts(self) -> tuple[list[bytes], list[bytes]]:
-        """All accounts of the selected party, and its sub-accounts. They decide which earlier rows are selected."""
-        return sorted(self.accounts), sorted(self._sub_accounts)
+        """The selected party's own accounts, and its sub-accounts. They decide which earlier rows are selected.
+
+        Its customers' accounts do not, since each is the party's from its opening.
+        """
+        return sorted(self._own), sorted(self._sub_accounts)
 
     @property
     def heights(self) -> range:

@@ -192,9 +192,7 @@ def _transactions(source: Source) -> Iterator[Row]:
 
 
 def _movements(source: Source) -> Iterator[Row]:
-    selection = source.selection
-    entries = source.index.entries_between(selection.first, selection.last, source.accounts or None)
-    for height, of_block in groupby(entries, itemgetter(0)):
+    for height, of_block in groupby(source.entries(), itemgetter(0)):
         found = merged((account, own) for _, account, own in of_block if source.is_of_party(height, account))
         found = [moved for moved in found if source.shows(height, moved.asset, moved.source, moved.target)]
         ids = source.index.receipts(height)[0]

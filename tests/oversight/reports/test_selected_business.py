@@ -1,21 +1,32 @@
 """Rare business that an answer about one party must find, although it is in none of the subject's events."""
 
+import json
 from contextlib import closing, contextmanager
+from dataclasses import replace
+from itertools import product, takewhile
 from math import inf
 
 import pytest
 
 from p2pledger.engine.directory.config import load_config
 from p2pledger.market.index.past import Past
+from p2pledger.oversight.data import source
+from p2pledger.oversight.data.checking import check_part
+from p2pledger.oversight.data.export import MANIFEST_FILE, export
+from p2pledger.oversight.data.source import Selection, Source
+from p2pledger.oversight.data.tables import TABLES
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.oversight.reports.fails import fails
 from p2pledger.oversight.reports.trades import trades as settled_trades
+from p2pledger.oversight.reports.trail.proof import records_of
 from p2pledger.oversight.reports.trail.replay import evidence_of, replay, trail
 from p2pledger.oversight.reports.trail.steps import step_of
 from p2pledger.oversight.reports.trail.subject import subject_of
 from p2pledger.oversight.reports.venues import venue_times
 from p2pledger.primitives.applications.values import Account, encode_value
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.applications import CallApplication
 from p2pledger.primitives.market.channels import AppendEntry, OpenChannel
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
@@ -44,6 +55,7 @@ from tests.market.walk.stage import opened
 
 ALICE, BOB, BROKER, COURT, CSDC, DAVE = map(account, ("alice", "bob", "broker", "court", "csdc", "dave"))
 VENUE = opened("loose-0")
+ACCOUNT_COLUMNS = {"account", "from_account", "to_account", "seller_account"}
 STOP_AT_ONCE = bytes.fromhex("60015ff3")
 """Deploys a program whose only instruction is STOP."""
 
@@ -179,6 +191,58 @@ def test_a_trail_hides_a_brokers_customers_from_other_members_of_an_open_network
                 steps = trail(public.past, read, subject_of(read.books, "party", read.accounts(party)), start)
                 records = {change.record for step in steps for change in step.changes}
                 assert records & private == expected, (name, records)
+
+
+def test_a_proof_shows_no_other_customer_as_the_neighbour_of_a_new_row(market, tmp_path):
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    market.do([OpenSubAccount(BROKER, bytes(16), DAVE)], "broker")
+    start = market.stage.height
+    market.do([OpenSubAccount(BROKER, b"\1" * 16, BOB)], "broker")
+    market.wait(0)
+
+    def rows_proved_to(name):
+        options = {"config": load_config(tmp_path), "key": key(name).public_key, "session": name}
+        read = ReadContext(public.past, start + 2, until_s=inf, **options).read
+        records = records_of(public.past, read, subject_of(read.books, "party", read.accounts(BOB)), start)
+        return b"".join(map(encode, takewhile(lambda record: record[0] != "close", records)))
+
+    with market.indexed(tmp_path) as public:
+        for name in "broker", "regulator":
+            assert DAVE in rows_proved_to(name)
+        assert DAVE not in rows_proved_to("alice")
+        with pytest.raises(InvalidInput, match="would reveal a broker's customer"):
+            rows_proved_to("bob")
+
+
+def test_a_brokers_export_has_its_customers_rows_and_an_earlier_one_without_them_verifies(market, tmp_path):
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    market.do([hers := OpenSubAccount(BROKER, bytes(16), BOB)], "broker")
+    market.do([Transfer(ALICE, hers.id, SHARE, 10)], "alice")
+    sale = market.side(hers.id, ALICE, (Leg(hers.id, ALICE, SHARE, 10), Leg(ALICE, hers.id, CASH, 9)))
+    market.do([sale], "broker")
+    market.do([Affirm(sale.id, ALICE, sale.digest)], "alice")
+    with market.indexed(tmp_path) as public, pytest.MonkeyPatch.context() as patch:
+        past, whole = public.past, Selection(0, public.height)
+        of_broker = replace(whole, party=BROKER)
+        for name, limit in product(("trades", "postings", "movements", "holdings"), (0, source.MAX_ACCOUNTS)):
+            patch.setattr(source, "MAX_ACCOUNTS", limit)
+            everybodys, brokers = (list(TABLES[name].rows(Source(past, each))) for each in (whole, of_broker))
+            columns = [at for at, each in enumerate(TABLES[name].columns) if each.name in ACCOUNT_COLUMNS]
+            customers = [row for row in everybodys if any(row[at] == hers.id.hex() for at in columns)]
+            assert customers, name
+            assert [row for row in customers if row not in brokers] == [], name
+            assert len(brokers) < len(everybodys) or name == "trades"
+
+        table, out = TABLES["movements"], tmp_path / "export"
+        [(part, _)] = export(Source(past, replace(of_broker, has_customers=False)), table, out, "csv")
+        manifest = json.loads((part.folder / MANIFEST_FILE).read_text())
+        del manifest["has_customers"]
+        (part.folder / MANIFEST_FILE).write_text(json.dumps(manifest))
+        assert check_part(past, public.height, table, part).endswith("without its customers' sub-accounts")
+        with pytest.raises(InvalidInput, match="different export"):
+            list(export(Source(past, of_broker), table, out, "csv"))
+        [(part, _)] = export(Source(past, of_broker), table, tmp_path / "new", "csv")
+        assert check_part(past, public.height, table, part) == f"all rows about {BROKER.hex()}"
 
 
 def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path):
