@@ -18,7 +18,7 @@ PUBLIC_METHODS = {
             cycle_legs cycle_nets directory draft evidence explain face_values
             fail_rules final_height finish follow forecast forks
             genesis hash_lock head holders holdings identifiers income index_port instruction instruction_list
-            instruction_charges instruction_terms place_of_trade side_answers trade_breaks
+            firm_trade instruction_charges instruction_terms place_of_trade side_answers trade_breaks
             instruction_reasons instructions investor keep_outbox least_fee limits lookup losses lottery money_supply
             negotiations netting next_block node obligations offering offerings order_records orders outturns
             parked_tasks party penalties positions posted_draft posted_drafts proofs proposal proposals query

@@ -10,7 +10,9 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, reference_of_side
-from p2pledger.market.features.settlement.views.causes import given_reference
+from p2pledger.market.features.settlement.views.firm_sides import given_reference
+from p2pledger.market.features.settlement.views.fulfilment import Fulfilment, fulfilment_of
+from p2pledger.market.features.settlement.views.successors import Found
 from p2pledger.market.index.executions import may_read_execution, may_read_trade, trades_at
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.market.reading.readers import Reader
@@ -18,8 +20,7 @@ from p2pledger.oversight.data.columns import Row
 from p2pledger.oversight.data.selected import select
 from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.reports import workload
-from p2pledger.oversight.reports.fulfilment import Fulfilment, fulfilment_of
-from p2pledger.oversight.reports.instructions import Found, Instructions
+from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.pairing import Deal, Pairing, has_sales, legs_of_sale, price_of, total_by_asset
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.primitives.errors import InvalidInput

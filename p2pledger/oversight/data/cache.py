@@ -277,8 +277,9 @@ def _digest(*facts: object) -> str:
 @cache
 def _code_digest() -> bytes:
     """Return a digest of the release and of the code that derives rows, which may change between releases too."""
-    oversight, digest = Path(__file__).parents[1], hashlib.sha256(__version__.encode())
-    for path in sorted([*oversight.glob("data/*.py"), *oversight.glob("reports/*.py")]):
+    package, digest = Path(__file__).parents[2], hashlib.sha256(__version__.encode())
+    folders = "oversight/data", "oversight/reports", "market/features/settlement/views"
+    for path in sorted(path for folder in folders for path in package.glob(f"{folder}/*.py")):
         digest.update(path.read_bytes())
     return digest.digest()
 

@@ -13,10 +13,10 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.views.successors import made_from
 from p2pledger.oversight.data.source import Source
 from p2pledger.oversight.reports.instructions import Change, Instructions
 from p2pledger.oversight.reports.selection import MAX_ACCOUNTS, Selection, select_accounts, select_security
-from p2pledger.oversight.reports.successors import made_from
 from p2pledger.oversight.reports.trades import trading_positions
 
 _COST: Final = 5

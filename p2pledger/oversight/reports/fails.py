@@ -13,11 +13,12 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.rows import IsoReason, require_instruction
 from p2pledger.market.features.settlement.views.reasons import Standing
+from p2pledger.market.features.settlement.views.successors import Found
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.unsettled import ended_fails, failed_trades, is_failing
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import require_asset
-from p2pledger.oversight.reports.instructions import Found, Instructions
+from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline, may_have_failed
 from p2pledger.oversight.reports.period import reading_at

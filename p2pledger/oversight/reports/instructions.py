@@ -6,7 +6,6 @@ retires a row that it changes. The index's status events say which instructions 
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
@@ -15,23 +14,25 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.settlement.indexes import open_candidates
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.successors import (
+    NUMBERED,
+    Found,
+    cuts_of,
+    made_from,
+    may_be_novated_side,
+)
 from p2pledger.market.history.packed import STATUS_EVENT
 from p2pledger.market.index.layer import Listed
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
 from p2pledger.oversight.reports.selection import Selection
-from p2pledger.oversight.reports.successors import made_from
-from p2pledger.primitives.market.instructions import Origin
 
 _ENDED: Final = ("settled", "cancelled", "rejected")
-_NUMBERED: Final = re.compile(r"/[0-9]+\Z")
-"""The numeric suffix in the reference of a part or an allocation."""
 _MAX_WINDOW_BLOCKS: Final = 1_024
 _MAX_NEWEST_BLOCKS: Final = 64
 """A list of the newest trades stops early. After many blocks without trades, it must not read a thousand full ones."""
@@ -63,15 +64,6 @@ class BlockChanges(NamedTuple):
     height: int
     changes: list[Change]
     movements: Sequence[Any] | None = None
-
-
-class Found(NamedTuple):
-    """An instruction as it stood after the block of ``height``. ``books`` has that state."""
-
-    key: bytes
-    row: InstructionRow
-    height: int
-    books: Books
 
 
 class Instructions:
@@ -209,7 +201,7 @@ class Instructions:
 
     def whole_of(self, piece: Found) -> Found | None:
         """Return the instruction from which a piece was split, as it was at that time; None if this is not a piece."""
-        if not (_NUMBERED.search(piece.row.reference) or _may_be_side(piece)):
+        if not (NUMBERED.search(piece.row.reference) or may_be_novated_side(piece)):
             return None
         created = self._created(piece)
         whole = self._wholes(created).get(piece.key)
@@ -217,11 +209,8 @@ class Instructions:
 
     def is_partial_settlement(self, piece: Found) -> bool:
         """Return whether an instruction was split off for a partial settlement."""
-        whole = self.whole_of(piece) if _NUMBERED.search(piece.row.reference) else None
-        return whole is not None and piece.key in made_from(whole.books, whole.key, whole.row)[: _cuts(whole).parts]
-
-    def is_allocated(self, found: Found) -> bool:
-        return not found.row.is_open and not found.row.final.height and _cuts(found).allocations > 0
+        whole = self.whole_of(piece) if NUMBERED.search(piece.row.reference) else None
+        return whole is not None and piece.key in made_from(whole.books, whole.key, whole.row)[: cuts_of(whole).parts]
 
     def closed_at(self, found: Found) -> int:
         """Return the height at which a closed instruction ended, or the index's first one if that is later."""
@@ -259,7 +248,7 @@ class Instructions:
 
     def first_settled(self, found: Found) -> int:
         """Return the height at which an instruction or a piece of it first settled, or 0."""
-        if found.row.final.height and not _cuts(found).parts:
+        if found.row.final.height and not cuts_of(found).parts:
             return found.row.final.height
         return self._first_settled(found.key, self._created(found))
 
@@ -274,7 +263,7 @@ class Instructions:
         if self._books(height).row(InstructionRow, key) is None:
             return 0  # It retired before the index begins. It may have been cancelled, so a later piece counts.
         found = self.at(key, height)
-        if found.row.final.height or _cuts(found).parts:  # A part settles when it is cut off.
+        if found.row.final.height or cuts_of(found).parts:  # A part settles when it is cut off.
             return height
         pieces = made_from(found.books, key, found.row)
         return min(filter(None, (self._first_settled(piece, height) for piece in pieces)), default=0)
@@ -319,16 +308,3 @@ def _changes_in(height: int, status_events: Iterable[Any]) -> list[Change]:
     table = int(InstructionRow.table)
     statuses = {entry[3]: entry[5:7] for entry in status_events if entry[2] == table and entry[6]}
     return [Change(height, key, *pair) for key, pair in sorted(statuses.items())]
-
-
-def _may_be_side(found: Found) -> bool:
-    """Return whether a central counterparty may have made an instruction. Later terms may name another one."""
-    row = found.row
-    if row.origin is not Origin.PARTY or row.pair:
-        return False
-    market = market_of(found.books, row.calendar)
-    return market is not None and (row.by == market.central_counterparty or market.terms > 1)
-
-
-def _cuts(found: Found) -> Pieces:
-    return found.books.row(Pieces, Pieces.key(found.key)) or Pieces()

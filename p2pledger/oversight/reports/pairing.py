@@ -21,11 +21,11 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     require_instruction,
 )
+from p2pledger.market.features.settlement.views.successors import agreed_legs
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.rule import require_asset
 from p2pledger.oversight.reports.blocks import block_at
-from p2pledger.oversight.reports.successors import agreed_legs
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer, decode_scanned
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.frozen_records import replace

@@ -23,10 +23,11 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
+from p2pledger.market.features.settlement.views.successors import Found
 from p2pledger.market.index.executions import may_read_trade, trades_at
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
-from p2pledger.oversight.reports.instructions import Change, Found, Instructions
+from p2pledger.oversight.reports.instructions import Change, Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.pairing import Deal, Pairing, legs_of_sale, price_of, total_by_asset
 from p2pledger.oversight.reports.selection import select_trades

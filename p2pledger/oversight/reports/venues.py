@@ -19,10 +19,11 @@ from p2pledger.market.conditions.markets import first_attempt_ms
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.rows import InstructionRow, Moment
 from p2pledger.market.features.settlement.views.reports import status
+from p2pledger.market.features.settlement.views.successors import Found, is_allocated
 from p2pledger.market.history.execution_streams import TAPE_STREAMS, label_of
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
-from p2pledger.oversight.reports.instructions import Found, Instructions
+from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline, may_have_failed
 from p2pledger.oversight.reports.selection import select_accounts, venue_senders
@@ -82,7 +83,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         if row.origin is not Origin.VENUE or not instructions.may_read(each):
             continue
         # A part is no first outcome of its trade, and a block has those of its allocations.
-        if instructions.is_partial_settlement(each) or instructions.is_allocated(each):
+        if instructions.is_partial_settlement(each) or is_allocated(each):
             continue
         timeline = Timeline(past, each.key, row, each.height, may_have_failed=may_have_failed(last_open_status))
         venue = named(row.by)

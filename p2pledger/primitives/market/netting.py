@@ -10,6 +10,7 @@ from typing import Annotated, ClassVar, Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.amendments import ChangedTerms, ReplacedDigest
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, TimeOfDay
 from p2pledger.primitives.schema.properties import Amends, ArticleTerms, Command
@@ -173,3 +174,8 @@ class LeaveMarket(Operation):
 
 NETTING_OPERATIONS: Final = (SetNetting, JoinMarket, PostCover, WithdrawCover, CloseCycle, DeclareDefault, LeaveMarket)
 """The operations of netting, with codes 96 to 102."""
+
+
+def side_id(instruction: bytes, account: bytes) -> bytes:
+    """Return the identifier of the instruction that replaces an account's side of a novated trade."""
+    return object_id(SetNetting.code, account, instruction)

@@ -72,7 +72,7 @@ class BookedTradeLists:
 
 
 @dataclass(frozen=True, slots=True)
-class FirmTrade:
+class FirmTradeLine:
     """A firm's own instruction, or another's on which it has no booking. Its legs name firms instead of accounts.
 
     ``source`` is ``own``, ``counterparty`` or ``venue``. ``status`` is ``unmatched``, ``matched`` or ``settled``.
@@ -103,5 +103,5 @@ class FirmTrade:
 class FirmTrades:
     """A page of a firm's trades, by identifier."""
 
-    lines: tuple[FirmTrade, ...]
+    lines: tuple[FirmTradeLine, ...]
     next: bytes

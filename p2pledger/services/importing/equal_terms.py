@@ -16,7 +16,7 @@ from p2pledger.primitives.market.bookings import DealTerms, trade_terms
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct, Leg
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.responses.bookings import FirmTrade
+from p2pledger.primitives.responses.bookings import FirmTradeLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.booking import ImportedTrade
@@ -62,7 +62,7 @@ def terms_of(market: Market, trade: ImportedTrade | Instruct) -> DealTerms:
     return _terms(market, trade.trade_day, trade.settle_day, legs)
 
 
-def terms_by_counterparty(market: Market, firm: bytes, line: FirmTrade) -> Iterator[tuple[bytes, DealTerms]]:
+def terms_by_counterparty(market: Market, firm: bytes, line: FirmTradeLine) -> Iterator[tuple[bytes, DealTerms]]:
     for other in {each for leg in line.legs for each in (leg.giver, leg.taker)} - {firm}:
         legs = [Leg(x.giver, x.taker, x.asset, x.amount) for x in line.legs if other in (x.giver, x.taker)]
         yield other, _terms(market, line.trade_day, line.settle_day, legs)
@@ -75,7 +75,7 @@ def tolerance_of(market: Market, trade: ImportedTrade) -> int:
     return next((each.amount for each in calendar.cash_tolerances if each.asset == trade.money), 0)
 
 
-def may_have_had_terms(market: Market, line: FirmTrade, trade: ImportedTrade) -> bool:
+def may_have_had_terms(market: Market, line: FirmTradeLine, trade: ImportedTrade) -> bool:
     """Return whether a row agrees with all that is known of a trade whose agreed legs are lost."""
     if (line.trade_day, line.settle_day) != (trade.trade_day, trade.settle_day):
         return False
@@ -86,7 +86,7 @@ def may_have_had_terms(market: Market, line: FirmTrade, trade: ImportedTrade) ->
     return has_delivery and (line.has_other_amounts or abs(paid - trade.amount) <= tolerance_of(market, trade))
 
 
-def name_of(line: FirmTrade) -> str:
+def name_of(line: FirmTradeLine) -> str:
     return escape_invisible(line.reference or line.own_reference) or line.id.hex()[:16]
 
 
@@ -95,10 +95,15 @@ def refuse_repeat(staging: Staging, row: Row, trade: ImportedTrade, cause: str) 
 
 
 async def fetch_trades(
-    queries: Queries, firm: bytes, days: Collection[int], is_wanted: Callable[[FirmTrade], bool], *, all: bool = True
-) -> dict[bytes, FirmTrade]:
+    queries: Queries,
+    firm: bytes,
+    days: Collection[int],
+    is_wanted: Callable[[FirmTradeLine], bool],
+    *,
+    all: bool = True,
+) -> dict[bytes, FirmTradeLine]:
     """Return a firm's trades of some trade dates, without their parts."""
-    lines, pieces, after = dict[bytes, FirmTrade](), set[bytes](), b""
+    lines, pieces, after = dict[bytes, FirmTradeLine](), set[bytes](), b""
     ask = partial(queries.firm_trades, firm, min(days), max(days), all=all)
     while True:
         page = (await ask(after=after)).statement
@@ -111,10 +116,10 @@ async def fetch_trades(
 
 
 async def fetch_earlier_trades(
-    client: Client, firm: bytes, days: Collection[int], is_wanted: Callable[[FirmTrade], bool], ends: Iterable[int]
-) -> dict[bytes, FirmTrade]:
+    client: Client, firm: bytes, days: Collection[int], is_wanted: Callable[[FirmTradeLine], bool], ends: Iterable[int]
+) -> dict[bytes, FirmTradeLine]:
     """Like ``fetch_trades``, for the matched trades that the ledger had at the end of any of the days ``ends``."""
-    lines, heights = dict[bytes, FirmTrade](), set[int]()
+    lines, heights = dict[bytes, FirmTradeLine](), set[int]()
     try:
         async with open_history(client, 0) as past:
             for day in ends:

@@ -17,7 +17,6 @@ from p2pledger.client.api.reading.paging import estimate_row_count
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.reading.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
     REPLACED,
@@ -26,6 +25,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.names import asset_text, object_id
 from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, InstructionStatement

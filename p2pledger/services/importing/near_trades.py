@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from p2pledger.primitives.market.instructions import Instruct
-from p2pledger.primitives.responses.bookings import FirmTrade
+from p2pledger.primitives.responses.bookings import FirmTradeLine
 from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.market import Market
 
@@ -32,7 +32,7 @@ class NearTrades:
     def __bool__(self) -> bool:
         return bool(self._names)
 
-    def add(self, stated: ImportedTrade | Instruct | FirmTrade, name: str) -> None:
+    def add(self, stated: ImportedTrade | Instruct | FirmTradeLine, name: str) -> None:
         firm = self._market.firm
         legs = [(firm(leg.giver), firm(leg.taker), leg.asset, leg.amount) for leg in stated.legs]
         for seller, buyer, asset, quantity in legs:

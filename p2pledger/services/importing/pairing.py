@@ -37,7 +37,7 @@ from p2pledger.primitives.market.bookings import DealTerms, PairBooking
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, without_stamp
 from p2pledger.primitives.market.instructions import Affirm, Instruct
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.bookings import FirmTrade, UnpairedBookingLine
+from p2pledger.primitives.responses.bookings import FirmTradeLine, UnpairedBookingLine
 from p2pledger.primitives.responses.matching import SideAnswer
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.primitives.text.dates import day_text
@@ -88,15 +88,15 @@ class _Stated:
     """The trades of one firm that no row is known to be."""
 
     def __init__(self) -> None:
-        self.trades: dict[bytes, FirmTrade] = {}
+        self.trades: dict[bytes, FirmTradeLine] = {}
         self.bookings = ByTerms[UnpairedBookingLine]()
-        self.by_terms = ByTerms[FirmTrade]()
-        self.listed = ByTerms[FirmTrade]()
-        self.by_reference: defaultdict[str, list[FirmTrade]] = defaultdict(list)
-        self.own_sides: dict[bytes, FirmTrade] = {}
+        self.by_terms = ByTerms[FirmTradeLine]()
+        self.listed = ByTerms[FirmTradeLine]()
+        self.by_reference: defaultdict[str, list[FirmTradeLine]] = defaultdict(list)
+        self.own_sides: dict[bytes, FirmTradeLine] = {}
         self.separate: set[bytes] = set()
         self.booked: set[bytes] = set()
-        self.changed: list[FirmTrade] = []
+        self.changed: list[FirmTradeLine] = []
         """The trades whose agreed legs are lost."""
         self.earlier: _Stated | None = None
         """The same at the ends of ``earlier_days``."""
@@ -377,7 +377,7 @@ class Pairing:
             self._classify(firm, line, stated)
         return stated
 
-    def _classify(self, firm: bytes, line: FirmTrade, stated: _Stated) -> None:
+    def _classify(self, firm: bytes, line: FirmTradeLine, stated: _Stated) -> None:
         if line.source == "own" and line.own_reference:
             stated.own_sides[self._options.salt(line.own_reference, line.trade_day)] = line
             return
@@ -392,12 +392,12 @@ class Pairing:
                 if line.has_other_assets or line.has_other_amounts:
                     stated.changed.append(line)
 
-    def _is_compared_here(self, line: FirmTrade) -> bool:
+    def _is_compared_here(self, line: FirmTradeLine) -> bool:
         """Return whether the importer compares a trade's terms with its rows."""
         is_one_sided = line.source == "counterparty" and (bool(line.own_reference) or line.status == "unmatched")
         return is_one_sided or line.is_unattributed
 
-    def _may_repeat(self, trade: ImportedTrade, line: FirmTrade) -> bool:
+    def _may_repeat(self, trade: ImportedTrade, line: FirmTradeLine) -> bool:
         """Return whether equal terms pair a row with an instruction. The ledger compares references, and two sides."""
         return line.is_unattributed or not (trade.by or (line.reference and trade.common_reference))
 
@@ -458,7 +458,7 @@ class Pairing:
                     return True
         return False
 
-    def _find_changed(self, trade: ImportedTrade) -> FirmTrade | None:
+    def _find_changed(self, trade: ImportedTrade) -> FirmTradeLine | None:
         stated = self._stated[self._market.firm(trade.own)]
         for each in filter(None, (stated, stated.earlier)):
             for line in each.changed:
@@ -470,12 +470,12 @@ class Pairing:
                     return line
         return None
 
-    def _is_unseen(self, firm: bytes, line: FirmTrade) -> bool:
+    def _is_unseen(self, firm: bytes, line: FirmTradeLine) -> bool:
         """Note that a trade has entered, and return whether the search has found no row for it."""
         self._lists.note_compared(firm, line.trade)
         return not self._staging.has_seen(firm, line.id)
 
-    def _has_key(self, line: FirmTrade, trade: ImportedTrade) -> bool:
+    def _has_key(self, line: FirmTradeLine, trade: ImportedTrade) -> bool:
         """Return whether an instruction has a row's firms, security and trade date.
 
         In a venue's trade, a closed network may hide the other account's firm.
@@ -506,7 +506,7 @@ class Pairing:
                 # Only the ledger knows a retired trade's key.
                 self._link(_Link(row, trade.own_side(self._market)))
 
-    def _shares_reference(self, trade: ImportedTrade, line: FirmTrade) -> bool:
+    def _shares_reference(self, trade: ImportedTrade, line: FirmTradeLine) -> bool:
         """Return whether a row's own reference serves as the common one of an instruction that has it."""
         if line.source == "venue":
             return not self._options.is_separate(trade)
@@ -544,7 +544,7 @@ class Pairing:
             self.refuse(row, trade, f"{cause}. If it is that, remove the row")
         return bool(lines)
 
-    def _take(self, row: Row, trade: ImportedTrade, line: FirmTrade) -> None:
+    def _take(self, row: Row, trade: ImportedTrade, line: FirmTradeLine) -> None:
         self._stated[self._market.firm(trade.own)].trades.pop(line.id, None)
         side = trade.own_side(self._market)._replace(common_reference=line.reference or trade.common_reference)
         if line.status != "unmatched" and not line.reference:
@@ -605,7 +605,7 @@ class Pairing:
     async def _refuse_entered_meanwhile(self, firm: bytes) -> None:
         """Refuse the rows that another import has entered as the firm's own sides since ``plan``."""
 
-        def is_own_side(line: FirmTrade) -> bool:
+        def is_own_side(line: FirmTradeLine) -> bool:
             return line.source == "own" and bool(line.own_reference) and not self._staging.has_seen(firm, line.id)
 
         try:
@@ -704,14 +704,14 @@ def _venue_subjects(stated: _Stated) -> Iterator[tuple[int, bytes]]:
             yield from ((line.trade_day, asset) for asset in assets)
 
 
-def _trade_key(line: FirmTrade) -> tuple[object, ...]:
+def _trade_key(line: FirmTradeLine) -> tuple[object, ...]:
     delivery = line.legs[0]
     return line.reference, line.trade_day, delivery.asset, frozenset((delivery.giver, delivery.taker))
 
 
-def _without_reversed(lines: Iterable[FirmTrade]) -> Iterator[FirmTrade]:
+def _without_reversed(lines: Iterable[FirmTradeLine]) -> Iterator[FirmTradeLine]:
     """Leave out each settled trade and its reversal, which has the same reference and the opposite legs."""
-    settled = defaultdict[tuple[object, ...], list[FirmTrade]](list)
+    settled = defaultdict[tuple[object, ...], list[FirmTradeLine]](list)
     for line in lines:
         legs = frozenset((x.giver, x.taker, x.asset, x.amount) for x in line.legs)
         opposite = frozenset((x.taker, x.giver, x.asset, x.amount) for x in line.legs)

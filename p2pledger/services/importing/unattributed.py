@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.responses.bookings import FirmTrade
+from p2pledger.primitives.responses.bookings import FirmTradeLine
 from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.equal_terms import (
     UNAVAILABLE,
@@ -103,7 +103,7 @@ class UnattributedRows:
             self.compared.update(key for line in lines for key in (line.id, line.trade))
             self._compare_table(source, firm, [line for line in lines if not self._has_row(source, line)])
 
-    async def _fetch(self, firm: bytes, days: set[int], ends: range) -> list[FirmTrade]:
+    async def _fetch(self, firm: bytes, days: set[int], ends: range) -> list[FirmTradeLine]:
         client = self._market.client
         if firm in self._market.absent:
             return []
@@ -117,12 +117,12 @@ class UnattributedRows:
             lines |= await fetch_earlier_trades(client, firm, days, lambda line: line.id not in lines, ends)
         return list(lines.values())
 
-    def _has_row(self, source: int, line: FirmTrade) -> bool:
+    def _has_row(self, source: int, line: FirmTradeLine) -> bool:
         """Return whether a table has a trade under its reference, or the files undo it."""
         row = self._staging.find("trades", self._options.salt(line.reference, line.trade_day))
         return row is not None and (row.source == source or self._staging.has_plan(row))
 
-    def _compare_table(self, source: int, firm: bytes, lines: list[FirmTrade]) -> None:
+    def _compare_table(self, source: int, firm: bytes, lines: list[FirmTradeLine]) -> None:
         market, causes, near = self._market, ByTerms[str](), NearTrades(self._market)
         changed = [line for line in lines if line.has_other_assets or line.has_other_amounts]
         for line in lines:

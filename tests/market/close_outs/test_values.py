@@ -6,12 +6,11 @@ import pytest
 
 from p2pledger.market.features.netting import penalties
 from p2pledger.market.features.netting.invariants import check_netting
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.instructions import SetHold
-from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, WithdrawCover
+from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, WithdrawCover, side_id
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.close_outs import income

@@ -5,13 +5,12 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.contracts.rows import ContractStatus, MarginRow
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.repo.rows import AgreementRow
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import AgreeMargin, SecureContract
 from p2pledger.primitives.market.instructions import SetHold
-from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.market.netting import DeclareDefault, side_id
 from p2pledger.primitives.market.repos import Adjusted, CloseOutRepos, MoveRepoMargin, RepriceRepo
 from tests.market.close_outs import income
 from tests.market.features.contracts import contracts, margin

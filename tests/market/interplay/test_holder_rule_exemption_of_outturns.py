@@ -4,13 +4,12 @@ import pytest
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.holders import miscounts
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.repo.rows import require_repo
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import Eligible, SecureContract
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.market.netting import NettingMode, side_id
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovatedTerms, NovateRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
 from p2pledger.primitives.names import asset_text

@@ -237,6 +237,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "forecast": (trade.id,),
         "instruction_charges": (trade.id,),
         "instruction_terms": (trade.id,),
+        "firm_trade": (trade.id, ALICE, 0),
         "own_sides": (ALICE, "A-1"),
         "affirmation": (waiting.id, ALICE, "A-1", "", b""),
         "side_status": (trade.id,),

@@ -121,7 +121,10 @@ def test_each_view_is_refused_by_name_beyond_its_budget(name, monkeypatch):
     assert caught.value.code == "too_many_rows"
 
 
-@pytest.mark.parametrize("name", [name for name in PAGED if name != "application_wake_ups"])  # See test_wake_ups.py.
+PAGED_ELSEWHERE = {"application_wake_ups": "test_wake_ups.py", "firm_trade": "test_firm_trade.py"}
+
+
+@pytest.mark.parametrize("name", [name for name in PAGED if name not in PAGED_ELSEWHERE])
 def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
     whole = ask(name)
     released = {twin: ask(twin) for twin, paged in TWINS.items() if paged == name and twin != "contracts"}

@@ -25,13 +25,12 @@ from p2pledger.market.features.netting.cycles import Entry, Net, cycle_id
 from p2pledger.market.features.netting.debts import open_claim, open_gain
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import has_sides
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.primitives.market import netting
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
-from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.market.netting import NettingMode, side_id
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.schema.schemas import Operation

@@ -29,7 +29,6 @@ from p2pledger.market.features.governance.rows import NumberRow
 from p2pledger.market.features.instruments.mirrors import Statement
 from p2pledger.market.features.netting.cycles import CycleRow, Entry
 from p2pledger.market.features.netting.defaults import DefaultRow
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.offerings.rows import OfferingRow
 from p2pledger.market.features.offers.rules import OfferRow
@@ -54,6 +53,7 @@ from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.contracts import EndContract
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Cancel
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.repos import CloseOutRepos, Obtained

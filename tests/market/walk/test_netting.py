@@ -6,7 +6,6 @@ import pytest
 
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.netting import closing, defaults, guarantees
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, leg_key
 from p2pledger.market.features.settlement.settling import finality
 from p2pledger.primitives.chain.transactions import Issue
@@ -19,6 +18,7 @@ from p2pledger.primitives.market.netting import (
     JoinMarket,
     NettingMode,
     SetNetting,
+    side_id,
 )
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.schemas import operation_name

@@ -7,7 +7,6 @@ import pytest
 
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.market.features.netting import guarantees
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.store import Index
@@ -17,6 +16,7 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold, Settle
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.names import asset_text
 from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, account

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.checking import check_part
@@ -17,6 +16,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SetPriority, SettlePart, part_id
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, SetHold
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text

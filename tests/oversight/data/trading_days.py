@@ -17,7 +17,6 @@ from p2pledger import core
 from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig, write_node_directory
 from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.readers import ENTITLED, READERS
@@ -30,7 +29,7 @@ from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Instruct, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.market.netting import JoinMarket, PostCover
+from p2pledger.primitives.market.netting import JoinMarket, PostCover, side_id
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_text

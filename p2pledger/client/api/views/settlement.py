@@ -11,6 +11,7 @@ lazy from p2pledger.primitives.responses.charges import InstructionCharges
 lazy from p2pledger.primitives.responses.escrow import HashLock
 lazy from p2pledger.primitives.responses.fails import FailRules, Penalties, PenaltyDetails
 lazy from p2pledger.primitives.responses.faults import ParkedTasks
+lazy from p2pledger.primitives.responses.firm_trade import FirmTrade
 lazy from p2pledger.primitives.responses.matching import InstructionTerms, PlaceOfTrade, SideAnswers, TradeBreaks
 lazy from p2pledger.primitives.responses.obligations import Obligations
 lazy from p2pledger.primitives.responses.views import (
@@ -51,6 +52,15 @@ class SettlementViews(Views):
     async def instruction_charges(self, identifier: Reference) -> Viewed[InstructionCharges]:
         """Return which legs of an instruction are charges, and the own and added charges of its trade."""
         return await self.view(InstructionCharges, "instruction_charges", identifier)
+
+    @checks_arguments
+    async def firm_trade(self, identifier: Reference, account: Account = b"", *, skip: int = 0) -> Viewed[FirmTrade]:
+        """Return a trade as an account's firm sees it: its reference, price, charges, quantities and status.
+
+        ``identifier`` is any side, report, part, allocation or novated side. Without an account, the view is that of
+        its sender, or of your own firm if you may not read the sender's. ``skip`` pages the trade's pieces.
+        """
+        return await self.view(FirmTrade, "firm_trade", identifier, account, skip)
 
     @checks_arguments
     async def instruction_list(

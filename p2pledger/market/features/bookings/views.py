@@ -36,7 +36,7 @@ from p2pledger.primitives.responses.bookings import (
     BookedTradeList,
     BookedTradeLists,
     BookingWarnings,
-    FirmTrade,
+    FirmTradeLine,
     FirmTrades,
     UnpairedBookingLine,
     UnpairedBookings,
@@ -120,7 +120,7 @@ def firm_trades(read: Reading, fields: Fields) -> FirmTrades:
     else:
         rows = read.books.rows(InstructionRow, after=after or None)
 
-    def lines() -> Iterator[FirmTrade]:
+    def lines() -> Iterator[FirmTradeLine]:
         for key, row in pager.rows(rows):
             if first_day <= row.trade_day <= last_day and (wants_all or not _is_routine(read, firm, key, row)):
                 if line := _trade_line(read, accounts, key, row):
@@ -161,7 +161,7 @@ def _whole_legs(books: Books, key: bytes, row: InstructionRow, pieces: Pieces) -
     return [LegRow(*route, min(amount, U64_MAX)) for route, amount in amounts.items()]
 
 
-def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: InstructionRow) -> FirmTrade | None:
+def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: InstructionRow) -> FirmTradeLine | None:
     """Return the line of an instruction, unless it has ended without effect or another one stands for it."""
     books = read.books
     if row.leg_count > MAX_CORRECTED_LEGS or not (row.is_principal or row.by in accounts):
@@ -191,11 +191,11 @@ def _trade_line(read: Reading, accounts: set[bytes], key: bytes, row: Instructio
     piece_count = pieces.parts + pieces.allocations
     terms = row.own_reference, row.reference, row.trade_day, row.settle_day, row.calendar
     flags = _is_unattributed(books, row), *_lost_terms(books, key, row, pieces)
-    return FirmTrade(key, row.by, source, status, *terms, legs, principal, piece_count, *flags)
+    return FirmTradeLine(key, row.by, source, status, *terms, legs, principal, piece_count, *flags)
 
 
 def _lost_terms(books: Books, key: bytes, row: InstructionRow, pieces: Pieces) -> tuple[bool, bool]:
-    """Return ``FirmTrade.has_other_assets`` and ``FirmTrade.has_other_amounts``."""
+    """Return ``FirmTradeLine.has_other_assets`` and ``FirmTradeLine.has_other_amounts``."""
     if not (row.transformed_ms or pieces.parts > _MAX_SUMMED_PARTS) or kept_legs(books, key, row):
         return False, False
     return bool(row.transformed_ms) and not agreed_legs(books, key, row), pieces.parts > 0

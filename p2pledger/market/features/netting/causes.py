@@ -6,7 +6,6 @@ from typing import Final
 
 from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of
 from p2pledger.market.feature import MovementCauses
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -17,6 +16,7 @@ from p2pledger.market.reading.causes import (
 )
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.responses.matching import ALLOCATED, NOVATED
 
 _PAGE: Final = 4_096

@@ -35,7 +35,7 @@ from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
-from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee, novate, side_id
+from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee, novate
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover, penalties_to_central
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.actions.market_claims import agreed_parties
@@ -61,6 +61,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.schema.schemas import since
 
 CLOSED_OUT: Final = "closed out after the default of a member"

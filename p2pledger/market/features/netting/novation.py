@@ -43,8 +43,8 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import require_asset
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest, terms_digest
-from p2pledger.primitives.market.netting import SetNetting
-from p2pledger.primitives.names import AssetKind, object_id
+from p2pledger.primitives.market.netting import side_id
+from p2pledger.primitives.names import AssetKind
 
 MAX_NETTED_LEGS: Final = 32
 """The most legs of a netted instruction. One with more settles gross."""
@@ -92,11 +92,6 @@ def has_guarantee(books: Books, market: MarketRow, trade: PrincipalTrade) -> boo
     if len(trade.legs) > MAX_NETTED_LEGS or not is_guaranteed(books, market, agreed):
         return False
     return not has_split_price(books, agreed, trade.row.place_of_trade)
-
-
-def side_id(instruction: bytes, account: bytes) -> bytes:
-    """Return the identifier of the instruction that replaces an account's side of a trade."""
-    return object_id(SetNetting.code, account, instruction)
 
 
 def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:

@@ -34,7 +34,7 @@ from p2pledger.market.conditions.retired import LAST_DAY, Cancellation, remember
 from p2pledger.market.feature import LONG_AGO_MS, ROW_COST, Retention
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, rank_of
 from p2pledger.market.features.netting.guarantees import Guarantee
-from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, side_id
+from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS
 from p2pledger.market.features.retention.rows import Bookmark, Remnant, Sighting, sighting_key
 from p2pledger.market.features.settlement.actions.market_claims import LateLeg
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
@@ -60,6 +60,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.netting import side_id
 
 CORE_ROW_COST: Final = 2
 MAX_CYCLES: Final = 8

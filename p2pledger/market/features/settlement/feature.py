@@ -68,6 +68,7 @@ from p2pledger.market.features.settlement.views.affirming import affirmation
 from p2pledger.market.features.settlement.views.answers import SIDES, side_answers
 from p2pledger.market.features.settlement.views.causes import CAUSES
 from p2pledger.market.features.settlement.views.entries import instruction_entries
+from p2pledger.market.features.settlement.views.firm_trade import firm_trade_view
 from p2pledger.market.features.settlement.views.own_references import own_sides
 from p2pledger.market.features.settlement.views.places import place_of_trade, venue_names
 from p2pledger.market.features.settlement.views.sides import side_status
@@ -87,6 +88,7 @@ from p2pledger.primitives.schema.fields import (
 
 _INSTRUCTION: Final = (Reference("instruction"),)
 _PARTY: Final = Account("party", optional=True)
+_ACCOUNT: Final = Account("account", optional=True)
 _PAGE: Final = (Reference("after", optional=True), Number("limit", 0, PAGE))
 _BOOKING: Final = (Account("account"), Text("own_reference", 0, 35))
 _AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
@@ -132,6 +134,7 @@ SETTLEMENT: Final = Feature(
         View("instruction_reasons", views.instruction_reasons, _INSTRUCTION, Visibility.OWN),
         View("instruction_charges", views.instruction_charges, _INSTRUCTION, Visibility.OWN),
         View("instruction_terms", breaks.instruction_terms, _INSTRUCTION, Visibility.OWN),
+        View("firm_trade", firm_trade_view, (*_INSTRUCTION, _ACCOUNT, Number("skip")), Visibility.OWN),
         View("side_status", side_status, _INSTRUCTION, Visibility.OWN),
         View("side_answers", side_answers, (SIDES,), Visibility.OWN),
         View("instruction_entries", instruction_entries, (SIDES,), Visibility.OWN),

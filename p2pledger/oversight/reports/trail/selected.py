@@ -21,13 +21,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Table, holding_key
 from p2pledger.market.features.exchange.rows import BookRow
 from p2pledger.market.features.settlement.rows import InstructionRow, affirmation_key
+from p2pledger.market.features.settlement.views.successors import made_from
 from p2pledger.market.history.marks import BOOKKEEPING, OF_INSTRUCTIONS
 from p2pledger.market.history.packed import NAMED, STATUS_EVENT
 from p2pledger.market.history.subjects import ISIN_BYTES, OPAQUE
 from p2pledger.market.index.mentions import mentioning
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.oversight.reports.selection import accounts_around, select_accounts, select_security, venue_accounts
-from p2pledger.oversight.reports.successors import made_from
 from p2pledger.oversight.reports.trail.evidence import Place
 from p2pledger.oversight.reports.trail.subject import RECORDS, Subject
 

@@ -16,6 +16,7 @@ from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.settlement.indexes import REFERENCES, reference_subject
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, principal_of, require_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
+from p2pledger.market.features.settlement.views.successors import successors_of
 from p2pledger.market.history.marks import IN_TABLE
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import contracts_named, instructions_named, is_contract_named
@@ -24,7 +25,6 @@ from p2pledger.market.reading.similar_names import candidate_parties
 from p2pledger.market.rule import Refused
 from p2pledger.oversight.reports.names import find_assets, find_party
 from p2pledger.oversight.reports.period import reading_at
-from p2pledger.oversight.reports.successors import successors_of
 from p2pledger.oversight.reports.trail.rows import account_text
 from p2pledger.oversight.reports.trail.trading import is_order, order_in
 from p2pledger.primitives.errors import InvalidInput

@@ -6,12 +6,11 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import RowWritten
 from p2pledger.market.features.netting.cycles import DeferredCharges, Entry
 from p2pledger.market.features.netting.invariants import check_netting
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.netting.reports import cash_flows, exposure
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.market.netting import DeclareDefault, side_id
 from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.views import Settled
 from tests.market.features.netting.house import (

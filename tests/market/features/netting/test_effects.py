@@ -12,7 +12,6 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.netting.retention import needs_of_default
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import Processing
@@ -21,7 +20,7 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.fails import AuthorisePenalties
 from p2pledger.primitives.market.instructions import Cancel, SetHold
-from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.market.netting import DeclareDefault, side_id
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.netting import NettingMarket

@@ -6,11 +6,17 @@ import pytest
 
 from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum
 from p2pledger.market.features.netting.invariants import check_netting
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import Cancel, SetHold
-from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket, LeaveMarket, PostCover, WithdrawCover
+from p2pledger.primitives.market.netting import (
+    DeclareDefault,
+    JoinMarket,
+    LeaveMarket,
+    PostCover,
+    WithdrawCover,
+    side_id,
+)
 from p2pledger.primitives.responses.matching import NOVATED
 from p2pledger.primitives.responses.netting import NettingMarket
 from tests.market.features.netting.house import (

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.instructions import Cancel, SetHold
@@ -20,6 +19,7 @@ from p2pledger.primitives.market.netting import (
     NettingMode,
     PostCover,
     WithdrawCover,
+    side_id,
 )
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_id

@@ -10,7 +10,6 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.netting.guarantees import CLOSED_OUT
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instructions import Cancel, SetHold
@@ -21,6 +20,7 @@ from p2pledger.primitives.market.netting import (
     NettingMode,
     PostCover,
     WithdrawCover,
+    side_id,
 )
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.matching import NOVATED

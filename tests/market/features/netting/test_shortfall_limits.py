@@ -3,12 +3,11 @@
 import pytest
 
 from p2pledger.market.features.netting.cycles import Phase
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.settlement.rows import Processing
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, NettingMode
+from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, NettingMode, side_id
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.authority import by_authority

@@ -4,12 +4,11 @@ import pytest
 
 from p2pledger.market.conditions.holders import holder_count
 from p2pledger.market.features.netting.cycles import Phase
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault
+from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, side_id
 from p2pledger.primitives.responses.netting import CycleNets
 from tests.market.credit_world import ALICE, BOB, SSE
 from tests.market.features.netting.house import (

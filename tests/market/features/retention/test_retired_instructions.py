@@ -13,14 +13,14 @@ from p2pledger.market.conditions.corporate_actions import MarketClaim
 from p2pledger.market.conditions.retired import Cancellation, RetiredIds, is_retired
 from p2pledger.market.feature import LONG_AGO_MS, Retention
 from p2pledger.market.features.netting.cycles import CycleRow
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.retention.rows import Remnant, RetiredRoot, Sighting, leaf_of
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.market.features.settlement.trade.parts import PieceOf
-from p2pledger.oversight.reports.successors import agreed_legs, successors_of
+from p2pledger.market.features.settlement.views.successors import agreed_legs, successors_of
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.responses.views import InstructionReasons
 from tests.market.features.corporate_actions import servicing
 from tests.market.features.netting import house

@@ -4,13 +4,12 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.history.report import movements, reported_items
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import SetHold, Settle
-from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode, side_id
 from p2pledger.primitives.responses.matching import NOVATED
 from tests.market import market_world
 from tests.market.features.netting.house import NET, house, join, run, traded

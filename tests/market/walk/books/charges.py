@@ -13,14 +13,13 @@ from collections.abc import Iterable, Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import MarketRow, market_of
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, Phase, cycle_id, rank_of
-from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.netting import NettingMode
+from p2pledger.primitives.market.netting import NettingMode, side_id
 from p2pledger.primitives.market.obligations import SetOffObligations, WriteOffObligation
 from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.walk.books.records import Block, name

@@ -1,6 +1,11 @@
 """What readers learn about instructions. Nothing here changes the state.
 
 instruction_views.py  details, lists, forecasts and a venue's report
+firm_trade.py         one firm's view of its trade, which every interface shows
+firm_sides.py         a firm's side of a trade, and its own reference
+firm_legs.py          a firm's deliveries and price among a trade's legs
+fulfilment.py         how much of a trade has settled, over all its pieces
+successors.py         finds a trade's parts, allocations and novated sides, and their original
 reasons.py            the reason for a status, from each reader's perspective
 sides.py              the state of a side, and its tasks
 waits.py              why a side or a report waits for a venue, an answer or a limit

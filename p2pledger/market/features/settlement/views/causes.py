@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, reference_of_side
+from p2pledger.market.features.settlement.views.firm_sides import given_reference
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import Delivery, ExecutedBlock, Explanation, LegCauses, action_text, delivery_of
 from p2pledger.primitives.market.buckets import Bucket
@@ -19,7 +18,6 @@ from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
 
-_MADE_REFERENCE: Final = re.compile(r"([0-9a-f]{8})(/[0-9]+)+")
 _FEE: Final = BusinessCause.FEE, BusinessCause.FEE
 
 
@@ -107,14 +105,6 @@ def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> s
         return ""
     pair = block.row(InstructionRow, row.pair) if row.pair else None
     return given_reference(block.after, reference_of_side(row, pair, account, block.party))
-
-
-def given_reference(books: Books, reference: str) -> str:
-    """Return an instruction's reference, or "" if the ledger generated it because the original instruction had none."""
-    if made := _MADE_REFERENCE.fullmatch(reference):
-        originals = books.rows(InstructionRow, bytes.fromhex(made[1]))
-        return "" if any(not row.reference for _, row in originals) else reference
-    return reference
 
 
 CAUSES: Final = MovementCauses(explain, (Penalty, MarketClaim))

@@ -87,14 +87,14 @@ def instruction_line(identifier: bytes, row: InstructionRow, code: str) -> Instr
 def instruction(read: Reading, fields: Fields) -> InstructionStatement:
     """The details of one instruction, with the reason code as its sender sees it."""
     identifier = fields.binary("instruction", 32)
-    row = _require_instruction(read, identifier)
+    row = require_visible(read, identifier)
     return _reported(read, identifier, row, Standing(read, identifier, row, Counterparts(read, MAX_PAIRED_IN_LOOKUP)))
 
 
 def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
     """The details of one instruction, with an explanation of its status and each side's reason code."""
     identifier = fields.binary("instruction", 32)
-    row = _require_instruction(read, identifier)
+    row = require_visible(read, identifier)
     standing = Standing(read, identifier, row)
     is_due = row.is_open and not row.is_locked and row.matched is Matched.MATCHED
     trade = principal_of(read.books, identifier)
@@ -105,7 +105,7 @@ def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
 def instruction_charges(read: Reading, fields: Fields) -> InstructionCharges:
     """Which legs of an instruction are charges, and all charges of its trade."""
     scope, books, identifier = read.scope, read.books, fields.binary("instruction", 32)
-    legs = visible_legs(scope, books, identifier, _require_instruction(read, identifier))
+    legs = visible_legs(scope, books, identifier, require_visible(read, identifier))
     trade = principal_of(books, identifier)
     return InstructionCharges(
         tuple(position for position, leg in enumerate(legs) if leg.is_charge),
@@ -169,8 +169,8 @@ def forecast(read: Reading, fields: Fields) -> Forecast:
     past.
     """
     identifier = fields.binary("instruction", 32)
-    row = _require_instruction(read, identifier)
-    principal = row if row.is_principal else _require_instruction(read, row.pair)
+    row = require_visible(read, identifier)
+    principal = row if row.is_principal else require_visible(read, row.pair)
     is_tried = principal.due_kind in (DueKind.SETTLE, DueKind.RECYCLE)
     time_ms = max(read.block.time_ms + 1, principal.due_ms if is_tried else 0)
     found = simulate_settlement(
@@ -184,7 +184,8 @@ def forecast(read: Reading, fields: Fields) -> Forecast:
     return Forecast(identifier, row.is_locked, found.time_ms, int(found.reason), found.rule)
 
 
-def _require_instruction(read: Reading, identifier: bytes) -> InstructionRow:
+def require_visible(read: Reading, identifier: bytes) -> InstructionRow:
+    """Return an instruction's row, or refuse with ``unknown_instruction`` or ``not_entitled``."""
     row = read.books.row(InstructionRow, identifier)
     if row is None:
         raise NoView("unknown_instruction", f"there is no instruction {identifier.hex()}")

@@ -13,17 +13,17 @@ of it may have settled. A status or an amount is then given only if it holds for
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from p2pledger.market.features.netting.novation import side_id
+from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.charges import principal_legs
-from p2pledger.market.features.settlement.rows import LegRow, Settlement, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.market.features.settlement.trade.parts import Pieces, trade_of
-from p2pledger.oversight.reports.instructions import Found, Instructions
-from p2pledger.oversight.reports.successors import agreed_legs
+from p2pledger.market.features.settlement.views.successors import Found, agreed_legs, cuts_of, is_allocated
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.responses.matching import NOVATED
 
 
@@ -41,6 +41,14 @@ class Fulfilment(NamedTuple):
     """Whether any part of the trade, or of its allocations or novated sides, has settled partially."""
     is_complete: bool
     """Whether all novated sides of the trade were found. A side that retired before the index begins is unknown."""
+    replaced: Sequence[Found] = ()
+    """The instructions that allocations or novated sides have replaced, each before its successors."""
+    open_rests: Sequence[int] = ()
+
+    @property
+    def open(self) -> Sequence[int]:
+        """The units of each leg that can still settle. It is an upper bound after a piece was transformed."""
+        return self.open_rests or [leg.amount if self.is_open else 0 for leg in self.legs]
 
     @property
     def is_open(self) -> bool:
@@ -61,6 +69,30 @@ class Fulfilment(NamedTuple):
         return "failing" if is_failing else "pending"
 
 
+class TradeSource(Protocol):
+    """Finds the pieces of a trade: in one state, or in an index, which also has those that have retired."""
+
+    def latest(self, key: bytes, since: int, height: int) -> Found | None:
+        """Return an instruction as of a height, or as it was before it retired; None if it is absent from ``since``."""
+
+    def closed_at(self, found: Found) -> int:
+        """Return a height at which a replaced instruction's successors existed."""
+
+
+class OneState:
+    """The ``TradeSource`` of a single state."""
+
+    def __init__(self, books: Books) -> None:
+        self._books = books
+
+    def latest(self, key: bytes, since: int, height: int) -> Found | None:
+        row = self._books.row(InstructionRow, key)
+        return Found(key, row, height, self._books) if row else None
+
+    def closed_at(self, found: Found) -> int:
+        return found.height
+
+
 class Visibility(Protocol):
     """Decides which instructions a reader may see and has selected."""
 
@@ -71,13 +103,17 @@ class Visibility(Protocol):
 
 
 class _Rest(NamedTuple):
-    """The lower and upper bound on a leg's unsettled amount. They differ only if a side's outcome is unknown."""
+    """The lower and upper bound on a leg's unsettled amount. They differ only if a side's outcome is unknown.
+
+    ``open`` is the part of it that can still settle.
+    """
 
     low: int
     high: int
+    open: int = 0
 
     def plus(self, other: _Rest) -> _Rest:
-        return _Rest(self.low + other.low, self.high + other.high)
+        return _Rest(self.low + other.low, self.high + other.high, self.open + other.open)
 
     def settled_of(self, leg: LegRow) -> int | None:
         return leg.amount - self.low if self.low == self.high else None
@@ -98,30 +134,32 @@ class _Side(NamedTuple):
 _NOTHING: Final = _Rest(0, 0)
 
 
-def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
+def fulfilment_of(source: TradeSource, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
     """Return how far a trade had settled at a height.
 
     A leg of a novated trade counts as settled as far as all its sides that the reader sees have settled.
     """
     if trade.height != height:
-        trade = instructions.latest(trade.key, trade.height, height) or trade
+        trade = source.latest(trade.key, trade.height, height) or trade
     if trade.row.rule == NOVATED or trade.books.read(Pieces.table, Pieces.key(trade.key)) is not None:
-        return _of_split_trade(instructions, trade, height, visibility)
+        return _of_split_trade(source, trade, height, visibility)
     legs, is_settled = legs_of(trade.books, trade.key), trade.row.final.height
     return Fulfilment(trade, legs, [leg.amount if is_settled else 0 for leg in legs], [trade], False, True)
 
 
-def _of_split_trade(instructions: Instructions, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
+def _of_split_trade(source: TradeSource, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
     pieces: list[Found] = []
+    replaced: list[Found] = []
     has_parts, is_complete = False, True
 
     def unsettled(found: Found) -> list[_Rest]:
         nonlocal has_parts, is_complete
         legs = legs_of(found.books, found.key)
-        has_parts |= (found.books.row(Pieces, Pieces.key(found.key)) or Pieces()).parts > 0
+        has_parts |= cuts_of(found).parts > 0
         if found.row.rule == NOVATED:
+            replaced.append(found)
             larger: dict[int, _Rest] = {}
-            for _, positions, side in _shown_sides(instructions, found, height, visibility):
+            for _, positions, side in _shown_sides(source, found, height, visibility):
                 is_complete &= side is not None
                 if side is None:
                     rests = [_Rest(0, legs[at].amount) for at in positions]
@@ -135,8 +173,9 @@ def _of_split_trade(instructions: Instructions, trade: Found, height: int, visib
                 larger |= {at: _NOTHING for at, leg in enumerate(legs) if leg.is_charge}
             # A leg of no shown side counts as unsettled.
             return [larger.get(at, _Rest(leg.amount, leg.amount)) for at, leg in enumerate(legs)]
-        if instructions.is_allocated(found):
-            sums, allocations = [_NOTHING] * len(legs), list(_allocations(instructions, found, height))
+        if is_allocated(found):
+            replaced.append(found)
+            sums, allocations = [_NOTHING] * len(legs), list(allocations_in(source, found, height))
             if any(each.row.transformed_ms != found.row.transformed_ms for each in allocations):
                 return all_or_none(allocations, legs)
             for piece, positions in zip(allocations, _positions(found, allocations), strict=True):
@@ -144,7 +183,9 @@ def _of_split_trade(instructions: Instructions, trade: Found, height: int, visib
                     sums[at] = sums[at].plus(rest)
             return sums
         pieces.append(found)
-        return [_NOTHING if found.row.final.height else _Rest(leg.amount, leg.amount) for leg in legs]
+        if found.row.final.height:
+            return [_NOTHING] * len(legs)
+        return [_Rest(leg.amount, leg.amount, leg.amount if found.row.is_open else 0) for leg in legs]
 
     def all_or_none(successors: list[Found], legs: list[LegRow]) -> list[_Rest]:
         nonlocal has_parts
@@ -154,26 +195,31 @@ def _of_split_trade(instructions: Instructions, trade: Found, height: int, visib
         has_parts |= had_parts
         if all(rest == _NOTHING for rest in rests):
             return [_NOTHING] * len(legs)
-        return [_Rest(leg.amount * is_untouched, leg.amount) for leg in legs]
+        is_open = any(rest.open for rest in rests)
+        return [_Rest(leg.amount * is_untouched, leg.amount, leg.amount * is_open) for leg in legs]
 
     rests = list(zip(legs_of(trade.books, trade.key), unsettled(trade), strict=True))
     if trade.books.row(Pieces, Pieces.key(trade.key)) is not None:
-        left = defaultdict[tuple[bytes, bytes, bytes], _Rest](lambda: _NOTHING)
+        left = defaultdict[tuple[bytes, bytes, bytes, bool], _Rest](lambda: _NOTHING)
         for leg, rest in rests:
-            left[leg.giver, leg.taker, leg.asset] = left[leg.giver, leg.taker, leg.asset].plus(rest)
-        rests = [(leg, left[leg.giver, leg.taker, leg.asset]) for leg in agreed_legs(trade.books, trade.key)]
-    settled = [rest.settled_of(leg) for leg, rest in rests]
-    return Fulfilment(trade, [leg for leg, _ in rests], settled, pieces, has_parts, is_complete)
+            left[_route(leg)] = left[_route(leg)].plus(rest)
+        rests = [(leg, left[_route(leg)]) for leg in agreed_legs(trade.books, trade.key)]
+    settled, still_open = [rest.settled_of(leg) for leg, rest in rests], [rest.open for _, rest in rests]
+    return Fulfilment(trade, [leg for leg, _ in rests], settled, pieces, has_parts, is_complete, replaced, still_open)
 
 
-def _shown_sides(instructions: Instructions, whole: Found, height: int, visibility: Visibility) -> list[_Side]:
+def _route(leg: LegRow) -> tuple[bytes, bytes, bytes, bool]:
+    return leg.giver, leg.taker, leg.asset, leg.is_charge
+
+
+def _shown_sides(source: TradeSource, whole: Found, height: int, visibility: Visibility) -> list[_Side]:
     """Return the sides of a trade that the reader sees. A reader that sees only the whole trade gets all of them."""
-    legs, since = legs_of(whole.books, whole.key), instructions.closed_at(whole)
+    legs, since = legs_of(whole.books, whole.key), source.closed_at(whole)
     sides = [
         _Side(
             account,
             [at for at, leg in enumerate(legs) if not leg.is_charge and account in (leg.giver, leg.taker)],
-            instructions.latest(side_id(whole.key, account), since, height),
+            source.latest(side_id(whole.key, account), since, height),
         )
         for account in dict.fromkeys(account for leg in principal_legs(legs) for account in (leg.giver, leg.taker))
     ]
@@ -193,10 +239,11 @@ def _shown_sides(instructions: Instructions, whole: Found, height: int, visibili
     return list(filter(is_shown, sides)) or sides
 
 
-def _allocations(instructions: Instructions, whole: Found, height: int) -> Iterator[Found]:
-    cuts = whole.books.row(Pieces, Pieces.key(whole.key)) or Pieces()
+def allocations_in(source: TradeSource, whole: Found, height: int) -> Iterator[Found]:
+    """Yield the allocations of a block, in order."""
+    cuts = cuts_of(whole)
     for number in range(cuts.parts, cuts.parts + cuts.allocations):
-        piece = instructions.latest(part_id(whole.key, number + 1), whole.height, height)
+        piece = source.latest(part_id(whole.key, number + 1), whole.height, height)
         assert piece is not None, "an allocation stays as long as its original"
         yield piece
 
