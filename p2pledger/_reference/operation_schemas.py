@@ -1529,6 +1529,12 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("switch",),
         )),
     ),
+    137: (  # keep_instruction
+        (10, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+        )),
+    ),
     140: (  # open_channel
         (6, 0, (
             ("bytes", 32, 32),

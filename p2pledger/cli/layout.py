@@ -647,6 +647,7 @@ ABOUT_TASKS: Final = {
         "'p2pledger instruction show ID' says why it waits, and 'instruction breaks WHO' shows both sides of a break; "
         "'instruction correct' changes yours"
     ),
+    "cancel": "'p2pledger instruction cancel' cancels; 'instruction keep' refuses the other firm's request to cancel",
     "compare": (
         "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects. "
         "For a venue's report, give its identifier to 'instruction cancel' or 'instruction affirm --separate'"

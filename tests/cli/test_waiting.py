@@ -46,6 +46,7 @@ def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
         [asked] = waits(f"{cancel} broker-1")
         assert asked.startswith("broker-2 to cancel too: instruction T-1 is not cancelled yet, and can still settle")
         assert json.loads(run(f"{cancel} broker-1 --json"))["waits_for"] == [asked]
+        assert waits("instruction keep --instruction T-1 --by broker-2") == []
         draft = tmp_path / "cancel.draft"
         run(f"{cancel} broker-1 --draft {draft}")
         posted = json.loads(run(f"draft post {draft} --by broker-3 --json"))

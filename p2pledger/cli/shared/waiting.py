@@ -61,8 +61,12 @@ def print_waits(phrases: Iterable[str]) -> None:
 
 
 async def _instruction(client: Client, operation: Any) -> str:
+    from p2pledger.primitives.responses.matching import WITHDRAWN
+
     found = (await client.instruction(getattr(operation, "instruction", None) or operation.id)).statement
     line = found.line
+    if line.rule == WITHDRAWN:
+        return f"your right side of trade {line.reference}: the wrong one is cancelled, but {WITHDRAWN}"
     if line.settlement == "settled" or line.processing in ("cancelled", "rejected") or found.rules_version:
         return ""
     named = {each: each.name or each.account.hex()[:16] for each in found.participants}
@@ -149,6 +153,7 @@ async def _secret(client: Client, operation: Any) -> str:
 
 DEPENDS: Final[Mapping[str, Callable[[Client, Any], Awaitable[str]]]] = {
     **dict.fromkeys(("instruct", "add_legs", "correct_instruction", "affirm", "set_hold", "cancel"), _instruction),
+    "keep_instruction": _instruction,
     **dict.fromkeys(("offer_sale", "accept_sale", "approve_sale", "exercise_first_refusal", "tag_along"), _sale),
     **dict.fromkeys(("propose_drag", "consent_to_drag"), _sale),
     **dict.fromkeys(("propose", "cast_vote"), _proposal),

@@ -26,7 +26,7 @@ CUSTOMER_OPERATIONS: Final = frozenset(
     {
         "transfer", "lock", "release", "cross", "place_offer", "take_offer", "withdraw_offer",
         "instruct", "add_legs", "affirm", "set_hold", "cancel", "lock_instruction", "settle", "allow_partial",
-        "set_priority",
+        "set_priority", "keep_instruction",
         "settle_part", "allocate_block", "authorise_penalties", "authorise_venue", "correct_instruction",
         "enter_trading_order", "cancel_trading_order", "set_limit", "end_limit", "commit_units", "release_units",
         "elect", "cast_ballot", "pay_obligation", "set_off_obligations", "retry_task", "cancel_task",

@@ -14,7 +14,15 @@ from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
-from p2pledger.primitives.market.instructions import MAX_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
+from p2pledger.primitives.market.instructions import (
+    MAX_LEGS,
+    AddLegs,
+    Affirm,
+    Cancel,
+    KeepInstruction,
+    LockInstruction,
+    Settle,
+)
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
@@ -34,7 +42,7 @@ class DueBudget:
 
     def take(self, books: Books, operation: Operation, taken: int, rules_version: int) -> int:
         """Charge an operation, and return the transaction's cost so far: ``taken`` plus this operation's."""
-        if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
+        if isinstance(operation, AddLegs | Affirm | Cancel | KeepInstruction | LockInstruction | Settle):
             row = books.row(InstructionRow, operation.instruction)
             if row is None or row.leg_count <= LEGS_IN_BASE_COST:
                 return taken

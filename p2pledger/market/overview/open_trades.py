@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
 from p2pledger.market.features.approvals.views import requests_of
+from p2pledger.market.features.settlement.entry.cancelling import must_agree_to_cancel
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.rows import (
@@ -17,6 +18,8 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Processing,
     Settlement,
+    Situation,
+    TradeId,
     participants_of,
     require_instruction,
 )
@@ -33,6 +36,7 @@ from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.memo import Memo
 from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
 from p2pledger.primitives.chain.transactions import decode_operation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, Origin
@@ -157,9 +161,12 @@ def _actions(
     if row.origin is Origin.VENUE and row.conflict:
         yield from ["affirm_separate"] * (account != row.by) + ["cancel"] * (not affirmation.cancels)
         return
+    can_withdraw = read.block.has(Gate.SIDES_CAN_BE_WITHDRAWN)
     if conflicting_trade(read.books, key, row):
         if account == row.by:
             yield "correct"
+            if can_withdraw:
+                yield "cancel" if row.situation is Situation.IN_DOUBT else "withdraw"
         return
     is_matched, is_sender = row.matched is Matched.MATCHED, account == row.by
     if row.processing is Processing.ACCEPTED:
@@ -176,6 +183,9 @@ def _actions(
     decides = is_matched and (row.origin is Origin.VENUE or row.counterparty in (b"", account))
     if not affirmation.cancels and (is_sender or decides or not affirmation.affirmed):
         yield "cancel"
+    if can_withdraw and is_matched and row.cancels:
+        if affirmation.cancels or must_agree_to_cancel(read.books, read.block, TradeId(key), row, account):
+            yield "keep"
 
 
 def _requests_by_instruction(read: Reading, accounts: set[bytes]) -> dict[bytes, set[bytes]]:

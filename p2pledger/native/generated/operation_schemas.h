@@ -1866,6 +1866,13 @@ static const struct field FIELDS_136_0[] = {
 };
 static const struct schema SCHEMAS_136[] = {{FIELDS_136_0, 8, 3, 0}, {nullptr, 0, 0, 0}};
 
+/* keep_instruction */
+static const struct field FIELDS_137_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_137[] = {{FIELDS_137_0, 10, 2, 0}, {nullptr, 0, 0, 0}};
+
 /* open_channel */
 static const struct field FIELDS_140_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -3364,6 +3371,7 @@ static const struct schema *const SCHEMAS[] = {
     [134] = SCHEMAS_134,
     [135] = SCHEMAS_135,
     [136] = SCHEMAS_136,
+    [137] = SCHEMAS_137,
     [140] = SCHEMAS_140,
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,

@@ -201,6 +201,11 @@ static int knows_places(const struct p2l_dealings *dealings)
     return dealings->rules_version >= GATE_PLACE_OF_TRADE;
 }
 
+static int links_exactly(const struct p2l_dealings *dealings)
+{
+    return dealings->rules_version >= GATE_EXACT_LINKS;
+}
+
 static int is_side(const struct p2l_instruction *row)
 {
     return row != nullptr && row->origin == ORIGIN_PARTY && row->counterparty != nullptr && row->own_reference_size > 0;
@@ -304,16 +309,19 @@ static int list_venue_trade(struct p2l_dealings *dealings, const struct p2l_inst
     const int has_key = (knows_places(dealings) ? p2l_trade_subject_make : p2l_trade_key_make)(&key, state, row, nullptr, legs, kinds, count);
     if (has_key <= 0)
         return has_key == 0;
-    if (key.has_reference && (may_have_sides(&key, state, nullptr) || !p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id)))
-        return 0;
+    if (key.has_reference) {
+        const int is_concerned = links_exactly(dealings)
+                                     ? p2l_trade_key_may_be_earlier(&key, state) || p2l_trade_key_is_used(&key, state)
+                                     : may_have_sides(&key, state, nullptr);
+        if (is_concerned || !p2l_trade_key_list(&key, journal, P2L_BOTH_FIRMS, row->id))
+            return 0;
+    }
     if (!knows_places(dealings))
         return 1;
     if (p2l_trade_key_is_being_rekeyed(&key, state) || !p2l_terms_key_make(&terms, &key, state, row, legs, count))
         return 0;
-    for (int class = P2L_AWAITING_REPORT + 1; class <= P2L_UNREPORTED; class++)
-        if (p2l_terms_key_lists_any(&terms, state, class))
-            return 0;
-    return p2l_terms_key_list(&terms, &key, journal, P2L_BOTH_FIRMS, row->id);
+    return !p2l_terms_key_concerns_report(&terms, state, links_exactly(dealings)) &&
+           p2l_terms_key_list(&terms, &key, journal, P2L_BOTH_FIRMS, row->id);
 }
 
 /* Matching ------------------------------------------------------------------------------------------------------ */
@@ -651,6 +659,7 @@ static int wait_for_report(struct p2l_dealings *dealings, struct p2l_trade_key *
     if (key->has_reference)
         return p2l_trade_key_list(key, journal, P2L_KEYED_SIDE, row->id);
     return p2l_terms_key_make(&terms, key, journal->state, row, legs, count) &&
+           !(links_exactly(dealings) && p2l_terms_key_is_full(&terms, journal->state, P2L_AWAITING_REPORT + key->sender_bit)) &&
            p2l_terms_key_list(&terms, key, journal, P2L_AWAITING_REPORT + key->sender_bit, row->id);
 }
 

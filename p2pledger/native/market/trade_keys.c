@@ -3,6 +3,7 @@
 #include "market/trade_keys.h"
 
 #include "market/conditions.h"
+#include "state/books.h"
 
 static const char TAG[] = "p2pl.mt1";
 static const uint8_t UPGRADE_KEY[81] = {MATCHING_UPGRADE};
@@ -92,6 +93,11 @@ int p2l_trade_key_lists_any(struct p2l_trade_key *key, const struct p2l_state *s
     return 0;
 }
 
+int p2l_trade_key_is_used(const struct p2l_trade_key *key, const struct p2l_state *state)
+{
+    return p2l_has_prefix(state, SHARED, key->row_key, AT_UNBOOKED);
+}
+
 static const uint8_t *complete_key(struct p2l_trade_key *key, int unbooked, const uint8_t id[32])
 {
     key->row_key[AT_UNBOOKED] = (uint8_t)unbooked;
@@ -157,23 +163,57 @@ int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *
     return 1;
 }
 
-int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
+/* The length of with_equal_terms for one class, up to `most`. */
+static int count_within_reach(const struct p2l_terms_key *terms, const struct p2l_state *state, int class, int most)
 {
     const int has_lowest = terms->cash > terms->tolerance;
     uint8_t after[sizeof terms->row_key];
     struct p2l_cursor cursor;
     struct p2l_span found, row;
+    int count = 0;
     memset(after, 0xff, sizeof after);
     memcpy(after, terms->row_key, AT_CLASS);
     after[AT_CLASS] = (uint8_t)class;
     p2l_store64(after + AT_HIGHEST, terms->cash - terms->tolerance - 1);
     p2l_cursor_open(&cursor, state, SHARED, after, AT_HIGHEST, has_lowest ? after : nullptr);
-    for (int i = 0; i < MAX_CANDIDATES && p2l_cursor_next(&cursor, &found, &row); i++) {
+    for (int i = 0; i < MAX_CANDIDATES && count < most && p2l_cursor_next(&cursor, &found, &row); i++) {
         if (p2l_load64(found.data + AT_LOWEST) <= p2l_saturating_add(terms->cash, terms->tolerance))
-            return 1;
-        if (class <= P2L_BOTH_FIRMS)
+            count++;
+        else if (class <= P2L_BOTH_FIRMS || most == MAX_CANDIDATES) /* The rest is further away, or too few. */
             break;
     }
+    return count;
+}
+
+int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
+{
+    return count_within_reach(terms, state, class, 1);
+}
+
+int p2l_terms_key_is_full(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
+{
+    return count_within_reach(terms, state, class, MAX_CANDIDATES) == MAX_CANDIDATES;
+}
+
+int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, int has_overflow)
+{
+    uint8_t overflow[AT_SUBJECT + 8], after[sizeof terms->row_key];
+    struct p2l_cursor cursor;
+    struct p2l_span found, row;
+    memcpy(overflow, terms->row_key, AT_SUBJECT);
+    memcpy(overflow + AT_SUBJECT, terms->row_key + AT_SUBJECT + 8, 8);
+    if (has_overflow && p2l_has_prefix(state, SHARED, overflow, sizeof overflow))
+        return 1;
+    /* Usually all three classes are empty, which one seek shows. */
+    memset(after, 0xff, sizeof after);
+    memcpy(after, terms->row_key, AT_CLASS);
+    after[AT_CLASS] = P2L_AWAITING_REPORT;
+    p2l_cursor_open(&cursor, state, SHARED, after, AT_CLASS, after);
+    if (!p2l_cursor_next(&cursor, &found, &row))
+        return 0;
+    for (int class = found.data[AT_CLASS]; class <= P2L_UNREPORTED; class++)
+        if (p2l_terms_key_lists_any(terms, state, class))
+            return 1;
     return 0;
 }
 

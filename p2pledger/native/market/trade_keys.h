@@ -36,6 +36,10 @@ int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *
                        const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
 /* Whether with_equal_terms finds anything in one class. */
 int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class);
+/* Whether a side finds its class full, and so belongs in the overflow (list_side_by_terms). */
+int p2l_terms_key_is_full(const struct p2l_terms_key *terms, const struct p2l_state *state, int class);
+/* Whether a report finds a side or a firms' trade by its terms, or any account's overflow has a side. */
+int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, int has_overflow);
 int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *key, struct p2l_journal *journal, int class,
                        const uint8_t id[32]);
 /* is_being_rekeyed in placing.py. */
@@ -44,6 +48,8 @@ int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct
 int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t *account);
 /* Whether any instruction is listed, apart from `besides`, which may be nullptr. */
 int p2l_trade_key_lists_any(struct p2l_trade_key *key, const struct p2l_state *state, int unbooked, const uint8_t *besides);
+/* Whether any class lists an instruction under the key. */
+int p2l_trade_key_is_used(const struct p2l_trade_key *key, const struct p2l_state *state);
 int p2l_trade_key_lists_side(struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t id[32]);
 int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, int unbooked, const uint8_t id[32]);
 /* Whether list_earlier_trades or list_from_former_keys in earlier_trades.py has anything to read. */

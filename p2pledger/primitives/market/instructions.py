@@ -273,6 +273,22 @@ class Cancel(Operation):
 
 
 @dataclass(frozen=True, slots=True)
+class KeepInstruction(Operation):
+    """Withdraws or refuses the requests to cancel a matched trade."""
+
+    code: ClassVar[int] = 137
+    rules_version: ClassVar[int] = 10
+    article = _SETTLEMENT_ARTICLE
+    command = Command("instruction keep", "Withdraw or refuse a request to cancel a trade.")
+    work = Work(3_000)
+    winds_down = True
+
+    instruction: Reference
+    by: Account
+    """The participant that wants the trade to stand."""
+
+
+@dataclass(frozen=True, slots=True)
 class LockInstruction(Operation):
     """Validates an instruction and reserves all of its units, which makes it irrevocable."""
 
@@ -338,4 +354,5 @@ INSTRUCTION_OPERATIONS: Final = (
     Settle,
     AuthoriseVenue,
     CorrectInstruction,
+    KeepInstruction,
 )

@@ -12,6 +12,8 @@ MAX_ANSWERED_SIDES: Final = 256
 
 IN_DOUBT: Final = "it equals a trade that may be the same"
 """The ``rule`` of a side or a venue's report that waits until the firms say whether it repeats that trade."""
+WITHDRAWN: Final = "its trade stands, and any hold from this side has ended"
+"""The ``rule`` of a side that its sender cancelled while it differed from the trade that it named."""
 SUPERSEDED: Final = "its sender affirmed the counterparty's terms instead"
 ALLOCATED: Final = "replaced by its allocations"
 NOVATED: Final = "replaced by trades with the central counterparty"

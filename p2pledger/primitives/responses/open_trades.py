@@ -16,8 +16,9 @@ QUEUES: Final = ("breaks", "affirm", "unmatched", "fails", "held", "cancellation
 class TradeAction:
     """A possible action of one of the party's accounts: affirm, affirm_separate, correct, hold, release or cancel.
 
-    There are also affirm_own, with an own reference (the view ``affirmation``), and resend, a correction that changes
-    nothing. ``signer`` is that account, or the broker of a customer's sub-account.
+    There are also affirm_own, with an own reference (the view ``affirmation``); resend, a correction that changes
+    nothing; withdraw, the cancellation of a side whose trade stands; and keep, which ends the requests to cancel.
+    ``signer`` is that account, or the broker of a customer's sub-account.
     """
 
     action: str

@@ -15,7 +15,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import corrected_terms
-from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED, SideStatus
+from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED, WITHDRAWN, SideStatus
 from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
 from p2pledger.services.importing.answers import doubt_text
 from p2pledger.services.importing.booking import (
@@ -245,12 +245,15 @@ class OwnSideSearch(Search):
             *(booked, step, was, line.id),
             participants=(side.participant or trade.by,),
             cancellers=() if is_unmatched else (line.counterparty,),
-            is_held=is_stranded or line.rule == IN_DOUBT,
+            is_held=is_stranded or is_conflicting or line.rule == IN_DOUBT,
             counterparty=b"" if counterparty == line.counterparty else counterparty,
         )
         if step == CORRECT and Gate.GUARDED_AMENDMENTS.applies(self._market.rules_version):
             present = corrected_terms(line.reference, found.trade_day, line.settle_day, found.calendar, found.legs)
             plan = plan._replace(replaced=present)
+        if is_conflicting and trade.is_cancellation:
+            detail = f"the row cancels only your side of {line.reference}: {WITHDRAWN}"
+            self._staging.note_discrepancy(row, side.state, trade.reference, detail, side.id)
         self._staging.rewrite(row, tuple(trade), day=row.day)
         self._staging.set_plan(row, plan.stored())
         return self._staging.set_status(row, CANCELLING, [])
@@ -300,8 +303,9 @@ class OwnSideSearch(Search):
         if booking.status != PENDING or booking.has_pieces or found.rules_version:
             return "It has settled, or is locked or divided. To undo it, both sides import an opposite trade"
         if trade.is_cancellation:
-            is_conflicting = _differs_from_its_trade(side, line)
-            return "It differs from the trade with its common reference. Correct it first" if is_conflicting else ""
+            can_withdraw = Gate.SIDES_CAN_BE_WITHDRAWN.applies(self._market.rules_version)
+            is_barred = _differs_from_its_trade(side, line) and not can_withdraw
+            return "It differs from the trade with its common reference. Correct it first" if is_barred else ""
         if line.matching == "matched":
             return "It is matched. Cancel it, and give the row a new reference"
         if not trade.action and trade.trade_day != found.trade_day and self._options.references != "unique":

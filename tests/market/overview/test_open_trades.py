@@ -13,7 +13,7 @@ from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.open_trades import OpenTrades
 from tests.market.market_world import account, founded
 from tests.market.reading.queries import seen
-from tests.market.trading import affirm, dvp, instruct
+from tests.market.trading import TODAY, affirm, dvp, instruct
 from tests.sizes import sized
 
 
@@ -63,8 +63,17 @@ def test_rejected_conflicting_and_linked_sides_are_their_senders_alone():
     world.do(replace(side("bob", 7), reference="C"), "bob")
     world.do(rejected := side("alice", 1), "alice")
     world.do(Cancel(rejected.id, account("bob")), "bob")
-    assert listed("alice", "breaks") == {"alice-8": ["correct"], "alice-1": ["correct", "resend", "cancel"]}
+    assert listed("alice", "breaks") == {"alice-8": ["correct", "withdraw"], "alice-1": ["correct", "resend", "cancel"]}
     assert listed("bob", "open") == {"bob-7": ["hold", "cancel"]}
+
+
+@pytest.mark.parametrize(("rules_version", "keep"), [(9, []), (10, ["keep"])])
+def test_both_firms_can_keep_a_trade_that_one_has_asked_to_cancel(rules_version, keep):
+    world, sold = founded(rules_version=rules_version), replace(side("alice", 7), settle_day=TODAY + 2)
+    world.do([sold, replace(side("bob", 7), settle_day=TODAY + 2), Cancel(sold.id, sold.by)], "alice", "bob")
+    [ours], [theirs] = (queue(world, who, "cancellations") for who in ("alice", "bob"))
+    assert [each.action for each in ours.actions] == ["hold", *keep]
+    assert [each.action for each in theirs.actions] == ["hold", "cancel", *keep]
 
 
 def test_pages_readers_and_blocks_share_a_pairing_until_a_side_changes(monkeypatch):

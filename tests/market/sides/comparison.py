@@ -184,6 +184,12 @@ class Comparison:
         fields = {"instruction": statement.line.id.hex(), "by": self.market.text(account)}
         return await self.market.do(firm, "cancel", **fields), model.cancel_trade, number, firm
 
+    async def keep_trade(self, firm, name):
+        number, statement, account = self._find_trade(firm, name)
+        by = statement.line.by.hex() if "+" in name else self.market.text(account)  # A pair's senders decide.
+        fields = {"instruction": statement.line.id.hex(), "by": by}
+        return await self.market.do(firm, "keep_instruction", **fields), model.keep_trade, number, firm
+
     def _find_trade(self, firm, name):
         number = [trade.name for trade in self.state.trades].index(name)
         statements = [self.statements[half] for half in name.split("+")]

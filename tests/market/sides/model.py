@@ -8,7 +8,8 @@ Each step takes an immutable ``State`` and returns the set of states that the pa
 
 A trade is one delivery against payment between two firms, and a firm has one scope of own references. The model has no
 fees, calendars, locks, parts, allocations, corporate actions, duplicate window or instructions without own references.
-There is one venue, and its reports have references. Among equal counterparts the model allows any.
+There is one venue. Its reports have references, and none is sent again after its trade has retired.
+Among equal counterparts the model allows any.
 Comments that begin with "Assumption" decide what the page leaves open.
 """
 
@@ -249,15 +250,13 @@ def cancel(state, side_id, by):
         return cancel_trade(state, side.trade, by)
     if by != side_id.firm:
         return {state.with_side(side, status=Status.REJECTED, trade=None, was_rejected=True)}
-    if side.status is Status.CONFLICTING:
-        raise RefusedError("the side is conflicting")
-    return {state.with_side(side, status=Status.CANCELLED, trade=None)}
+    return {_take_back_hold(state, side).with_side(side, status=Status.CANCELLED, trade=None)}
 
 
 def pass_deadline(state, side_id):
     side = _require_side(state, side_id, tuple(Status))
     if side.status in UNMATCHED:
-        return {state.with_side(side, status=Status.CANCELLED, trade=None)}
+        return {_take_back_hold(state, side).with_side(side, status=Status.CANCELLED, trade=None)}
     if side.status in (Status.MATCHED, Status.LINKED):
         return expire_trade(state, side.trade)
     return {state}
@@ -321,6 +320,16 @@ def cancel_trade(state, number, by):
     if requests == required or (trade.is_failing and requests == required - {VENUE}):
         return _end_trade(state, number)
     return {state.with_trade(number, cancellation_requests=requests)}
+
+
+def keep_trade(state, number, by):
+    """Delete the requests to cancel. The venue of a failing trade is not needed, and deletes only its own."""
+    trade = _require_open(state, number)
+    if by in trade.terms.firms or (by == VENUE and trade.is_from_venue and not trade.is_failing):
+        return {state.with_trade(number, cancellation_requests=frozenset())}
+    if by not in trade.cancellation_requests:
+        raise RefusedError("the cancellation does not need this account")
+    return {state.with_trade(number, cancellation_requests=trade.cancellation_requests - {by})}
 
 
 def expire_trade(state, number):
@@ -448,7 +457,7 @@ def _unbooked_trades(state, side):
 def _names(side, trade):
     if side.terms.common_reference:
         return side.terms.trade_key == trade.terms.trade_key
-    return side.terms.place == VENUE and _has_terms(side, trade.terms)
+    return side.terms.place == VENUE and _has_terms(side, trade.terms) and side.account in trade.terms.accounts
 
 
 def _agree(side, other):
@@ -562,12 +571,14 @@ def _set_hold(state, number, firm, is_held):
 
 
 def _take_back_hold(state, side):
-    if side.status is not Status.CONFLICTING or side.id not in state.trades[side.trade].lent_holds:
+    """The side may have lapsed or been rejected since it passed its hold."""
+    open_trades = (at for at, trade in enumerate(state.trades) if trade.status is Status.MATCHED)
+    if (number := next((at for at in open_trades if side.id in state.trades[at].lent_holds), None)) is None:
         return state
-    others = state.trades[side.trade].lent_holds - {side.id}
+    others = state.trades[number].lent_holds - {side.id}
     if any(each.firm == side.id.firm for each in others):
-        return state.with_trade(side.trade, lent_holds=others)
-    return _set_hold(state, side.trade, side.id.firm, is_held=False)
+        return state.with_trade(number, lent_holds=others)
+    return _set_hold(state, number, side.id.firm, is_held=False)
 
 
 # Placing a venue's report
@@ -575,10 +586,13 @@ def _take_back_hold(state, side):
 
 def _place_report(state, number):
     terms = state.trades[number].terms
+    others = [trade for at, trade in enumerate(state.trades) if at != number and trade.is_from_venue]
+    if any(each.terms == terms and (each.is_live or each.status is Status.IN_DOUBT) for each in others):
+        return {state.with_trade(number, status=Status.CANCELLED, pair=None)}  # A rejection is no refusal.
     pairs = [at for at, trade in enumerate(state.trades) if trade.is_live and not trade.is_from_venue]
     if named := [at for at in pairs if state.trades[at].terms.trade_key == terms.trade_key]:
         if any(state.trades[at].is_retired or state.trades[at].terms.place == VENUE for at in named):
-            return {state.with_trade(number, status=Status.CANCELLED, pair=None)}  # A rejection is no refusal.
+            return {state.with_trade(number, status=Status.CANCELLED, pair=None)}
         if equal := [at for at in named if _is_reported_by(state, at, terms, with_accounts=True)]:
             return {
                 after for at in equal for after in _replace_pair(state, number, at) or _link_report(state, number, at)

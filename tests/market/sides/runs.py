@@ -69,6 +69,10 @@ def possible_steps(run, deals, mistakes):
         yield step("hold", booking, False)
         yield step("cancel", booking)
         yield step("reject", run.market.read_terms(run.statements[name]).counterparty_of(firm), name)
+    for trade in run.state.trades:
+        if trade.status is Status.MATCHED and trade.cancellation_requests:
+            firms = (*trade.terms.firms, *[VENUE] * trade.is_from_venue)
+            yield from (step("keep_trade", firm, trade.name) for firm in firms)
     for deal in deals:
         name = deal.terms.common_reference
         if deal.is_on_venue and name not in run.identifiers:
@@ -263,7 +267,7 @@ def draw_mistake(generator, booking):
 
 
 WEIGHTS = {"enter": 8, "correct": 4, "hold": 4, "affirm": 2, "reject": 2, "cancel_trade": 2, "work": 3}
-WEIGHTS |= {"repeat": 2, "end_day": 0.5}
+WEIGHTS |= {"keep_trade": 8, "repeat": 2, "end_day": 0.5}
 """The relative frequency of each kind of step. The default is 1."""
 
 

@@ -1,7 +1,8 @@
 """Checks the model alone, on all sequences of up to five steps over two bookings.
 
-The guarantee has conditions: a firm uses one own reference for a booking, a venue reports it once, and a side that
-omits its venue has the trade's key or terms, which no other side has. Separate tests show that each is necessary.
+The guarantee has conditions: a firm uses one own reference for a booking, a venue gives it one reference, and
+a side that omits its venue has the trade's key or terms, which no other side has. Separate tests show that each is
+necessary.
 """
 
 from collections import Counter
@@ -75,6 +76,7 @@ def possible_steps(state, bookings):
     yield (model.retire,)
     for number, trade in enumerate(state.trades):
         yield from ((model.cancel_trade, number, by) for by in (*trade.terms.firms, VENUE))
+        yield from ((model.keep_trade, number, by) for by in trade.cancellation_requests)
         yield from ((model.affirm_delivery, number, account) for account in trade.unaffirmed)
     for booking in bookings:
         if booking.is_on_venue and not any(is_venue_report(trade, booking) for trade in state.trades):
@@ -285,8 +287,15 @@ def test_the_guarantee_needs_one_own_reference_for_a_booking():
     assert delivered(play(*steps)) == 14
 
 
-def test_the_guarantee_needs_one_report_from_the_venue():
-    assert delivered(play((model.enter_from_venue, FIRST), (model.enter_from_venue, FIRST))) == 14
+@pytest.mark.parametrize(("second", "expected"), [(FIRST, 7), (SECOND, 14)])
+def test_the_guarantee_needs_one_reference_from_the_venue(second, expected):
+    assert delivered(play((model.enter_from_venue, FIRST), (model.enter_from_venue, second))) == expected
+
+
+@pytest.mark.parametrize(("reference", "expected"), [("", Status.WAITING), ("T-1", Status.LINKED)])
+def test_only_with_a_reference_does_a_main_account_stand_for_a_customers(reference, expected):
+    side = model.enter, A1, PLAIN._replace(common_reference=reference, place=VENUE)
+    assert play((model.enter_from_venue, FIRST._replace(seller="a/1")), side).side(A1).status is expected
 
 
 def test_crossed_pairs_settle_only_after_a_common_reference_is_dropped():
@@ -308,6 +317,18 @@ def test_stated_clients_must_agree():
 def test_a_corrected_side_takes_its_hold_back():
     conflicting = (model.enter, A1, FIRST._replace(quantity=9)), (model.hold, A1), (model.enter_from_venue, FIRST)
     assert delivered(play(*conflicting, (model.correct, A1, SECOND._replace(quantity=9)))) == 7
+
+
+def test_a_hold_ends_with_its_side_but_not_with_the_other_firms_rejection():
+    conflicting = (model.enter, A1, FIRST._replace(quantity=9)), (model.hold, A1), (model.enter_from_venue, FIRST)
+    assert delivered(play(*conflicting, (model.cancel, A1, "b"))) == 0
+    assert delivered(play(*conflicting, (model.cancel, A1, "b"), (model.cancel, A1, "a"))) == 7
+
+
+@pytest.mark.parametrize("firm", ["a", "b"])
+def test_a_kept_trade_needs_both_requests_again(firm):
+    asked = (model.enter, A1, PLAIN), (model.enter, B1, PLAIN), (model.cancel, A1, "a")
+    assert delivered(play(*asked, (model.keep_trade, 0, firm), (model.cancel, B1, "b"))) == 7
 
 
 def test_each_firm_chooses_its_account_and_the_cash_of_the_seller_settles():

@@ -261,6 +261,11 @@ _DRAWS: dict[str, Draw] = {
     ],
     "scheduled task forget_affirmed": _affirmed_side,
     "operation correct_instruction": lambda room: [made := _trade(room), _correction(made)],
+    "operation keep_instruction": lambda room: [
+        *(made := _affirmed_side(room)),
+        instructions.Cancel(made[0].id, BOB),
+        instructions.KeepInstruction(made[0].id, ALICE),
+    ],
     "reason already_matched": lambda room: [*(made := _affirmed_side(room)), _correction(made[0])],
     "reason ambiguous_affirmation": lambda room: [
         replace(_trade(room), by=BOB, counterparty=ALICE, legs=tuple(dvp(quantity=3))),

@@ -874,6 +874,12 @@ class Room:
             return self.instruct()
         return instructions.Cancel(identifier, self.part_of(identifier))
 
+    def keep_instruction(self) -> Operation:
+        identifier = self.one(lambda row: row.is_open and row.matched and (row.cancels or self.one_in(4)))
+        if identifier is None:
+            return self.instruct()
+        return instructions.KeepInstruction(identifier, self.part_of(identifier))
+
     def _is_ready(self, row: InstructionRow) -> bool:
         return row.matched is Matched.MATCHED and row.affirmed == row.participants and (not row.holds or self.one_in(4))
 

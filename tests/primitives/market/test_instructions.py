@@ -34,7 +34,7 @@ legs = st.lists(
 
 def test_the_operations_have_the_codes_from_50_on_without_a_gap() -> None:
     codes = [kind.code for kind in (*INSTRUCTION_OPERATIONS, *OFFER_OPERATIONS, SetCalendar)]
-    assert sorted(codes) == [*range(50, 62), 135]
+    assert sorted(codes) == [*range(50, 62), 135, 137]
 
 
 def test_the_digest_of_terms_and_one_leg_is_pinned() -> None:

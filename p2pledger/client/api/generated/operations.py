@@ -969,6 +969,13 @@ class Operations[T]:
         once: str = "", timeout_s: float = 60.0,
     ) -> T:
         """Makes an account a member of a market, or changes its cap. The member and the market's operator both sign."""
+    def keep_instruction(
+        self, /, *,
+        instruction: str | bytes | int,
+        by: str | bytes,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> T:
+        """Withdraws or refuses the requests to cancel a matched trade."""
     def leave_campaign(
         self, /, *,
         investor: str | bytes,

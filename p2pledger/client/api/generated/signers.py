@@ -75,6 +75,7 @@ SIGNER_FIELDS: dict[int, tuple[str, ...]] = {
     133: ("by",),  # set_off_obligations
     135: ("by",),  # correct_instruction
     136: ("account",),  # set_priority
+    137: ("by",),  # keep_instruction
     140: ("owner",),  # open_channel
     141: ("by",),  # append_entry
     142: ("owner",),  # close_channel

@@ -57,7 +57,7 @@ _POSTING: Final = frozenset({"post_draft", "add_approval_step"})
 """The operations that publish other operations before those take effect."""
 _MAX_SIDES: Final = 4
 """The most instructions of one trade: a pair, and two linked sides."""
-_ACTING_FIELDS: Final = {"set_hold": "party", "cancel": "by", "correct_instruction": "by"}
+_ACTING_FIELDS: Final = {"set_hold": "party", "cancel": "by", "keep_instruction": "by", "correct_instruction": "by"}
 _RETIRED_HINT: Final = ". It may have retired: ask a node with an index that reaches back to that day"
 
 
@@ -585,7 +585,7 @@ async def _require_no_report_in_doubt(client: Queries, names: Names, reference: 
 
 
 async def _own_side_fields(client: Queries, names: Names, operation: str, fields: Mapping[str, Any]) -> dict[str, str]:
-    """Return the instruction and acting account of a hold, correction or cancellation by own reference; else nothing.
+    """Return the instruction and acting account of an operation that names an own reference; else nothing.
 
     A firm acts through the sub-account that sent the side, or that takes part in its trade.
     """

@@ -31,10 +31,9 @@ from p2pledger.market.features.settlement.search.match_index import find_counter
 from p2pledger.market.features.settlement.search.repeats import side_prefixes
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
-    AWAITING_REPORT,
     figures_of,
     key_of_legs,
-    with_equal_terms,
+    waiting_sides,
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.rule import BlockContext, Refused
@@ -172,7 +171,7 @@ def _require_no_side_beside_venue(books: Books, trade: Instruct, other: bytes, t
     legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in trade.legs if books.asset(leg.asset)]
     if key := key_of_legs(books, legs, trade.trade_day, ""):
         terms = figures_of(books, key, trade.settle_day, legs, tolerance)
-        for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + key.bit_of(books, other))[:1]:
+        for side in waiting_sides(books, key, terms, legs, key.bit_of(books, other))[:1]:
             raise Refused(Reason.ALREADY_BOOKED, f"side {side.hex()[:16]} has these terms")
 
 

@@ -112,11 +112,12 @@ def _side_with(books: Books, charge: LegRow, accounts: Sequence[bytes]) -> bytes
 
 
 def novate(
-    books: Books, market: MarketRow, trade: PrincipalTrade, *, own_references: bool = False
+    books: Books, market: MarketRow, trade: PrincipalTrade, *, own_references: bool = False, marks_holds: bool = False
 ) -> dict[bytes, PrincipalTrade]:
     """Replace a guaranteed trade by one side for each account, and return these sides. They are due when the trade was.
 
     With ``own_references``, a side of a matched pair keeps the reference of its own half, not that of the principal.
+    With ``marks_holds``, a hold that a conflicting side has passed can still be taken back.
     """
     central, row = market.central_counterparty, trade.row
     legs_by_account: dict[bytes, list[LegRow]] = {}
@@ -131,7 +132,8 @@ def novate(
     for account, legs in legs_by_account.items():
         identifier = side_id(trade.identifier, account)
         affirmation = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()
-        books.put(AffirmationRow, affirmation_key(identifier, account), AffirmationRow(True, affirmation.held))
+        carried = AffirmationRow(True, affirmation.held, held_for=affirmation.held_for if marks_holds else b"")
+        books.put(AffirmationRow, affirmation_key(identifier, account), carried)
         for index, leg in enumerate(legs):
             books.put(LegRow, leg_key(identifier, index), leg)
         side = replace(

@@ -67,6 +67,7 @@ LINK_REFUSED: Final = "it could not be linked to its trade"
 """The ``rule`` of a conflicting side whose terms may be those of its trade."""
 REPEATS_TRADE: Final = "its firms have already matched a trade with this reference"
 """The ``rule`` of a venue's instruction that arrived after the sides of its trade."""
+ALREADY_REPORTED: Final = "the venue has already reported this trade"
 TOO_MANY_SIDES: Final = "too many sides have its reference"
 MATCH_REFUSED: Final = "waits: "
 """The beginning of the ``rule`` of a side whose counterpart waits too, as when a limit has no room."""
@@ -209,7 +210,7 @@ class AffirmationRow(TableRow):
     held: bool = False
     cancels: bool = False
     held_for: Annotated[bytes, since(9)] = b""
-    """The conflicting side that has passed its hold to this trade, and takes it back when it is corrected."""
+    """The conflicting sides that are the only reason for the hold, joined. It ends with the last of them."""
 
 
 def affirmation_key(instruction: bytes, account: bytes) -> bytes:

@@ -20,6 +20,7 @@ from p2pledger.market.features.settlement.entry.cancelling import CancelRule
 from p2pledger.market.features.settlement.entry.correcting import CorrectInstructionRule
 from p2pledger.market.features.settlement.entry.holding import SetHoldRule
 from p2pledger.market.features.settlement.entry.instructing import AddLegsRule, InstructRule
+from p2pledger.market.features.settlement.entry.keeping import KeepInstructionRule
 from p2pledger.market.features.settlement.fails.rules import AuthorisePenaltiesRule, SetFailRulesRule
 from p2pledger.market.features.settlement.legacy import affirming, joining, placing, queueing
 from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
@@ -47,6 +48,7 @@ from p2pledger.primitives.market.instructions import (
     Cancel,
     CorrectInstruction,
     Instruct,
+    KeepInstruction,
     LockInstruction,
     SetHold,
     Settle,
@@ -63,6 +65,7 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         Affirm: VersionedRule(AffirmRule(), before={Gate.PLACE_OF_TRADE: AffirmRule(affirming.match_affirmed)}),
         SetHold: SetHoldRule(),
         Cancel: CancelRule(),
+        KeepInstruction: KeepInstructionRule(),
         AuthoriseVenue: AuthoriseVenueRule(),
         LockInstruction: LockInstructionRule(),
         Settle: SettleRule(),

@@ -195,7 +195,7 @@ GRANTS_NO_POWER = """
     publish_value reconcile redeem release release_collateral release_payment release_units remove_operator reopen_day
     reprice_repo reserve_units retry_task return_escrow roll_repo secure_contract service_bond set_bylaw set_calendar
     set_fail_rules set_finality set_hold set_holder_rules set_limit set_netting set_off_obligations set_payment_policy
-    set_priority stamp_draft
+    keep_instruction set_priority stamp_draft
     set_status settle settle_part sign_draft substitute_repo take_offer transfer withdraw_action withdraw_cover
     withdraw_offer withdraw_proposal write_off_obligation
     accept_sale approve_sale cancel_sale exercise_first_refusal lift_restrictions offer_sale tag_along

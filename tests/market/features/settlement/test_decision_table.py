@@ -354,12 +354,13 @@ def test_a_cancelled_trade_of_the_firms_holds_back_no_report(terms):
     assert (relation(world, report), outcome(world)[0]) == ("matched", 7)
 
 
-def test_a_report_with_the_key_of_a_retired_trade_of_the_firms_is_rejected():
-    world, terms = with_venue(retention_days=1), {"reference": "T", "settle_day": TODAY}
+@pytest.mark.parametrize(("rules_version", "expected"), [(9, "rejected"), (10, "in doubt")])
+def test_a_report_with_the_key_of_a_retired_trade_of_the_firms_makes_no_trade(rules_version, expected):
+    world, terms = with_venue(retention_days=1, rules_version=rules_version), {"reference": "T", "settle_day": TODAY}
     send(world, sale(**terms), purchase(**terms))
     world.pass_days(4)
     send(world, report := venue_trade(settle_day=TODAY + 5))
-    assert relation(world, report) == "rejected"
+    assert relation(world, report) == expected
 
 
 @pytest.mark.parametrize(

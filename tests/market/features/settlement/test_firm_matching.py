@@ -152,8 +152,7 @@ def test_sides_that_differ_from_their_trade_do_not_match_each_other():
     [found] = seen(world, TradeBreaks, "trade_breaks", ALICE, b"").lines
     assert [(x.field, x.ours, x.theirs) for x in found.differences] == [("amounts", "6.90", "7.00")]
     assert tasks(world, ALICE) == ["correct_instruction"]
-    for step in SetHold(sold.id, ALICE, True), Cancel(sold.id, ALICE):
-        world.refuse("not_matched", step, "alice")
+    world.refuse("not_matched", SetHold(sold.id, ALICE, True), "alice")
     world.refuse("ambiguous_affirmation", replace(affirm(sold, "bob"), separate=True), "bob")
     world.do([correction(sale(reference="T")), SetHold(sold.id, ALICE, True)], "alice")
     assert bought(world) == 0

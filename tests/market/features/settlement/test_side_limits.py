@@ -15,6 +15,7 @@ from p2pledger.primitives.market.instructions import (
     AuthoriseVenue,
     Cancel,
     CorrectInstruction,
+    KeepInstruction,
     Leg,
     Origin,
     SetHold,
@@ -192,7 +193,8 @@ def test_only_its_sender_adds_exactly_the_next_legs(changes, expected):
 
 
 @pytest.mark.parametrize(
-    "name", ["add legs", "correct", "correct as instruct", "cancel", "hold", "affirm", "authorise"]
+    "name",
+    ["add legs", "correct", "correct as instruct", "cancel", "keep", "keep as cancel", "hold", "affirm", "authorise"],
 )
 def test_each_operation_on_an_instruction_needs_its_permission(name):
     world, made = with_venue(), replace(sale(), leg_count=3 if name == "add legs" else 2)
@@ -200,11 +202,12 @@ def test_each_operation_on_an_instruction_needs_its_permission(name):
     operation = {
         "add legs": AddLegs(made.id, ALICE, 2, tuple(deliveries(1))),
         "cancel": Cancel(made.id, ALICE),
+        **dict.fromkeys(("keep", "keep as cancel"), KeepInstruction(made.id, ALICE)),
         "hold": SetHold(made.id, ALICE, True),
         "affirm": affirm(made, "alice"),
         "authorise": AuthoriseVenue(ALICE, SSE, False),
     }.get(name, correction(made))
-    deny(world, "alice", type(made if name == "correct as instruct" else operation))
+    deny(world, "alice", {"correct as instruct": type(made), "keep as cancel": Cancel}.get(name, type(operation)))
     world.refuse("not_permitted", operation, "alice", rule="denied")
 
 

@@ -200,6 +200,23 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
     assert [after[each] - before[each] for each in (BOND, CASH)] == [60, -5_731]
 
 
+def test_a_clerk_keeps_a_trade_and_withdraws_a_wrong_side(closed, office):
+    ledger, named = closed.ledger(THEM), {"reference": "T-1"}
+    trade = closed.ledger().do("instruct", **side(US, "A-2", 7, "70")[1] | named).check().made
+    digest = ledger.client.instruction(bytes.fromhex(trade)).statement.digest
+    ledger.market.affirm(instruction=trade, account=THEM, legs=digest.hex()).check()
+    with office(closed, [side(US, "A-1", 5, "50"), side(THEM, "B-1", 5, "50")]) as desk:
+        ledger.do("instruct", **side(THEM, "B-2", 8, "70")[1] | named).check()
+        desk.web.reach(ledger.do("cancel", instruction="B-1", by=THEM).check().height)
+        clerk = Clerk(desk.ann.driver, desk.ann.address).sign_in(key_file(closed, THEM))
+        for queue, action, text in ("cancellations", "keep", "Keep trade"), ("breaks", "withdraw", "the trade stands"):
+            clerk.queue(queue, 1)
+            assert text in clerk.review(action)
+            assert clerk.sign() == "Executed: 1"
+            clerk.queue(queue, 0)
+        clerk.queue("open", 2)
+
+
 def test_one_decision_covers_a_days_trades(closed, office):
     count, ledger = sized(30, full=1_000), closed.ledger(THEM)
     before = ledger.holdings(THEM)[BOND]

@@ -6,6 +6,7 @@ dates.py        the day on which an instruction settles, and when it may enter l
 affirming.py    *affirm* and *authorise_venue*
 correcting.py   *correct_instruction*
 holding.py      *set_hold*
+keeping.py      *keep_instruction*
 cancelling.py   *cancel*
 allocating.py   *allocate_block*
 """

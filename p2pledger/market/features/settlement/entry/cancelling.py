@@ -9,8 +9,8 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
-from p2pledger.market.features.settlement.lifecycle.rejections import end_rejection, reject
-from p2pledger.market.features.settlement.matching.linking import require_no_conflict
+from p2pledger.market.features.settlement.lifecycle.rejections import abandon_rejected, reject
+from p2pledger.market.features.settlement.matching.linking import conflicting_trade, require_no_conflict
 from p2pledger.market.features.settlement.matching.venue_reports import cancel_in_doubt
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -35,7 +35,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Cancel, Origin
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.matching import SUPERSEDED
+from p2pledger.primitives.responses.matching import SUPERSEDED, WITHDRAWN
 
 
 class CancelRule:
@@ -48,9 +48,10 @@ class CancelRule:
                 cancel a matched trade alone while a deliverer outside its firm has not affirmed (from 8)
     signed by   by
     needs       an instruction that is not locked
-    changes     the participant's request is recorded; the last required one cancels the instruction
-    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable,
-                not_matched
+    changes     the participant's request is recorded; the last required one cancels the instruction. A side that
+                differs from its trade is cancelled alone (from 10): the trade stands, and the side's hold on it ends
+    refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, irrevocable;
+                before rules version 10: not_matched
     """
 
     def must_sign(self, books: Books, operation: Cancel) -> Iterator[bytes]:
@@ -62,11 +63,11 @@ class CancelRule:
         row = part.row
         if block.has(Gate.FIRMS_MATCH):
             named = require_instruction(books, operation.instruction)
-            _validate_named(books, operation.instruction, named, part)
+            _validate_named(books, block, operation.instruction, named, part)
             if _is_linked_report(operation.instruction, named, row):
                 return  # This repeats a firm's answer that the report is the trade to which it is linked.
             if named.by == part.account:
-                end_rejection(books, operation.instruction, named)
+                abandon_rejected(books, block, operation.instruction, named)
         if row.processing is Processing.CANCELLED and (row.was_rejected or row.situation is Situation.SUPERSEDED):
             return  # Participants that cancel together succeed in any order.
         require_revocable(row)
@@ -81,7 +82,9 @@ class CancelRule:
             _request_cancellation(books, block, part)
 
 
-def _validate_named(books: Books, identifier: bytes, named: InstructionRow, part: Participation) -> None:
+def _validate_named(
+    books: Books, block: BlockContext, identifier: bytes, named: InstructionRow, part: Participation
+) -> None:
     """Refuse if the sender may mean another trade than the one that cancelling the named instruction would end."""
     row = part.row
     if row.situation is Situation.SUPERSEDED and row.is_side and part.account == row.by:
@@ -89,8 +92,9 @@ def _validate_named(books: Books, identifier: bytes, named: InstructionRow, part
     if _is_linked_report(identifier, named, row):
         if not named.cancels:
             raise Refused(Reason.INSTRUCTION_CLOSED, f"the report is linked to trade {part.trade.hex()[:16]}")
-    elif named.by == part.account and named.situation is not Situation.IN_DOUBT:  # A doubt ties it to no trade.
-        require_no_conflict(books, identifier, named)
+    elif not block.has(Gate.SIDES_CAN_BE_WITHDRAWN):
+        if named.by == part.account and named.situation is not Situation.IN_DOUBT:  # A doubt ties it to no trade.
+            require_no_conflict(books, identifier, named)
 
 
 def _is_linked_report(identifier: bytes, named: InstructionRow, trade: InstructionRow) -> bool:
@@ -106,7 +110,10 @@ def _with_request(books: Books, part: Participation) -> InstructionRow:
 def _cancel_unmatched(books: Books, block: BlockContext, part: Participation) -> None:
     if part.account != part.row.by:
         raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
-    terminate(books, block, part.trade, part.row, Processing.CANCELLED, IsoReason.CANI)
+    # Its sender may have meant the trade that the side names, so every interface reports that this stands.
+    names_trade = part.row.situation is not Situation.IN_DOUBT and conflicting_trade(books, part.trade, part.row)
+    why = WITHDRAWN if names_trade else ""
+    terminate(books, block, part.trade, part.row, Processing.CANCELLED, IsoReason.CANI, why)
 
 
 def _request_cancellation(books: Books, block: BlockContext, part: Participation) -> None:
@@ -152,26 +159,50 @@ def _may_withdraw(books: Books, block: BlockContext, part: Participation) -> boo
     return account in (row.by, row.counterparty) and bool(undecided - {holder_of(books, account)})
 
 
+def must_agree_to_cancel(
+    books: Books, block: BlockContext, trade: TradeId, row: InstructionRow, account: bytes
+) -> bool:
+    """Return whether a matched trade cannot be cancelled without this participant's request."""
+    if row.is_bilateral:
+        return account in (row.by, row.counterparty)
+    if sides := _sides_of_failing_report(books, block, trade, row):
+        return account in sides
+    return account not in _payers_of_only_charges(books, trade, row)
+
+
 def _all_cancel(books: Books, trade: TradeId, row: InstructionRow) -> bool:
     """Return whether both parties want to cancel, or else all participants but those that only pay charges."""
     if row.is_bilateral:
         return row.cancels == 2
-    legs = legs_of(books, trade)
-    payers = {leg.giver for leg in charges_of(legs)} - {leg.giver for leg in principal_legs(legs)}
-    others = payers - {row.by, row.counterparty}
+    others = _payers_of_only_charges(books, trade, row)
     not_needed = sum(
         account in others and not affirmation.cancels for account, affirmation in participants_of(books, trade)
     )
     return row.cancels + not_needed == row.participants
 
 
+def _payers_of_only_charges(books: Books, trade: TradeId, row: InstructionRow) -> set[bytes]:
+    legs = legs_of(books, trade)
+    payers = {leg.giver for leg in charges_of(legs)} - {leg.giver for leg in principal_legs(legs)}
+    return payers - {row.by, row.counterparty}
+
+
 def _sides_cancel(books: Books, block: BlockContext, trade: TradeId, row: InstructionRow) -> bool:
-    """Return whether all sides of a venue's failing trade want to cancel. A venue that only takes a fee is no side."""
+    """Return whether all sides of a venue's failing trade want to cancel."""
+    sides = _sides_of_failing_report(books, block, trade, row)
+    affirmations = (books.row(AffirmationRow, affirmation_key(trade, side)) for side in sides)
+    return bool(sides) and all(each is not None and each.cancels for each in affirmations)
+
+
+def _sides_of_failing_report(books: Books, block: BlockContext, trade: TradeId, row: InstructionRow) -> set[bytes]:
+    """Return the accounts that can cancel a venue's failing trade without the venue; none for any other trade.
+
+    A venue that only takes a fee is no side.
+    """
     if not block.has(Gate.SIDES_CANCEL_VENUE_TRADE):
-        return False
+        return set()
     if row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:
-        return False
+        return set()
     legs = principal_legs(legs_of(books, trade))
     sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
-    affirmation = (books.row(AffirmationRow, affirmation_key(trade, side)) for side in sides)
-    return len(sides) > 1 and all(each is not None and each.cancels for each in affirmation)
+    return sides if len(sides) > 1 else set()

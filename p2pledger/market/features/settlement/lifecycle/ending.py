@@ -10,6 +10,7 @@ from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.settlement.credit.usage import free_credit
 from p2pledger.market.features.settlement.fails.penalties import keep_past_penalties
 from p2pledger.market.features.settlement.legs.former_legs import forget_former_legs
+from p2pledger.market.features.settlement.lifecycle.holds import take_back_holds
 from p2pledger.market.features.settlement.lifecycle.participants import read_converting_assets
 from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting
 from p2pledger.market.features.settlement.queue.listing import leave_queue
@@ -44,7 +45,12 @@ def terminate(
     """Cancel or reject an instruction for good, and start its retention period.
 
     ``why`` is a ``Situation`` if later rules depend on it, and otherwise a text for users.
+
+    A conflicting side's hold on its trade ends too, unless the side is only rejected. Otherwise the other firm could
+    lift the hold. It then ends with the rejection (``rejections.py``).
     """
+    if block.has(Gate.SIDES_CAN_BE_WITHDRAWN) and why is not Situation.REJECTED_BY_PARTICIPANT:
+        take_back_holds(books, block, identifier, row.conflict)
     if block.has(Gate.FIRMS_MATCH) and books.row(Pieces, Pieces.key(identifier)) is None:
         unlist(books, identifier, row)
     end_fail(books, block, identifier, row)

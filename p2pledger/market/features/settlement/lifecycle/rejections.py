@@ -13,7 +13,7 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import list_cancellation
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.expiry import with_expiry
-from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm
+from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm, take_back_holds
 from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
     AffirmationRow,
@@ -107,6 +107,13 @@ def end_rejection(books: Books, identifier: bytes, row: InstructionRow) -> None:
             unlist(books, identifier, row)
 
 
+def abandon_rejected(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> None:
+    """End a side's rejection for good, if it has one, and with it the side's hold on a trade."""
+    if block.has(Gate.SIDES_CAN_BE_WITHDRAWN) and rejection_of(books, identifier, row):
+        take_back_holds(books, block, identifier, row.conflict)
+    end_rejection(books, identifier, row)
+
+
 def reopen(books: Books, block: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Make a rejected side an unmatched one again. Return its row, unwritten."""
     end_rejection(books, identifier, row)
@@ -124,5 +131,5 @@ def expire_rejection(books: Books, block: BlockContext, reference: bytes) -> int
     if rejection.deadline_ms >= row.expires_ms and expires_ms >= block.time_ms:
         _keep_until(books, reference, row, expires_ms)
     else:
-        end_rejection(books, reference, row)
+        abandon_rejected(books, block, reference, row)
     return 1

@@ -6,20 +6,20 @@ An instruction is compared with the trades that exist, whichever came first. The
     a live trade with its trade key, and equal terms                  counterpart
     such a trade with other terms                                     conflict
     such a trade that has retired                                     repeat
-    an equal trade of the venue that it names, having no reference    counterpart
+    its venue's equal trade in its own accounts, having no reference  counterpart
     an equal trade of a venue or an allocation, naming no place       conflict, in doubt
     an equal allocation without a venue, having no reference          conflict, in doubt
     none of these                                                     new
 
     a report finds                                                    answer
-    the firms' trade with its trade key, reported or retired          repeat
+    the firms' trade with its trade key, and a report                 repeat
     that trade without a report, and equal terms                      counterpart
-    that trade with other terms                                       conflict, in doubt
+    that trade with other terms, or retired                           conflict, in doubt
     an equal trade of the firms, unless both have a side that waits   conflict, in doubt
     none of these                                                     new
 
-A side finds only the trades on which its firm has no booking. ``placing.py`` and ``venue_reports.py`` act on the
-answer.
+A side finds only the trades on which its firm has no booking. A report finds no trade or side of another venue, and
+``repeated_reports.py`` compares it with its own venue's. ``placing.py`` and ``venue_reports.py`` act on the answer.
 
 The core decides only that an instruction is new (``native/market/instruction_entry.c``): keep both in sync.
 """
@@ -35,29 +35,47 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched, TradeId
+from p2pledger.market.features.settlement.matching.long_search import LongSearch
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    Matched,
+    TradeId,
+    accounts_in,
+    legs_of,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, load_trade
 from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     BOTH_FIRMS,
+    MAX_CANDIDATES,
     UNREPORTED,
     KeyedInstruction,
+    TermsKey,
     TradeKey,
     add_search_work,
+    find_listing,
     has_listings,
     listed,
+    scan_unbooked,
     terms_key,
+    trading_accounts,
+    unbooked_by_terms,
+    waiting_sides,
     with_equal_terms,
 )
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
+from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Origin
 
-Listings = Sequence[tuple[bytes, KeyedInstruction]]
+Listings = Iterable[tuple[bytes, KeyedInstruction]]
 _NO_TRADE: Final = TradeId(b"")
 
 
@@ -88,14 +106,18 @@ class Decision:
     """How a side that is a counterpart relates to the trade."""
     is_in_doubt: bool = False
     """Whether only the firms can say if the two are the same trade."""
+    is_cut_short: bool = False
+    """Whether a side that is new has not read all equal trades of its venue, and so must search again."""
 
 
 def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
     """Compare a side with the trades that its firm has not booked, as in the first table above.
 
-    If ``only`` names a trade, a search by common reference ignores all others.
+    If ``only`` names a trade, a search by common reference or by venue ignores all others.
     """
     unbooked = key.bit_of(books, side.sender), BOTH_FIRMS  # The classes of those trades, in ``trade_keys.py``.
+    if side.row.venue and not key.reference and block.has(Gate.EXACT_LINKS):
+        return _find_venues_trade(books, block, side, key, only)
     if side.row.venue and not key.reference:
         with_terms = with_equal_terms(books, terms_key(books, key, side.row, side.legs), *unbooked)
         decision = _compare_with_trades(books, block, side, key, with_terms)
@@ -114,21 +136,64 @@ def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: Trade
     return Decision(Answer.NEW)
 
 
+def _find_venues_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes) -> Decision:
+    """Find the trade of a side that gives its venue and no reference. It must have exactly the side's own accounts."""
+    bit = key.bit_of(books, side.sender)
+    if only:
+        search = LongSearch(block, _listing_if_unbooked(books, key, only, bit))
+    else:
+        search = LongSearch(block, scan_unbooked(books, terms_key(books, key, side.row, side.legs), bit))
+    own = trading_accounts(books, key, side.legs, bit)
+
+    def may_have_own_accounts(candidate: tuple[bytes, KeyedInstruction]) -> bool:
+        identifier, listing = candidate
+        legs = listing.legs or legs_of(books, identifier)  # A retired trade has none.
+        return not legs or own.issubset(accounts_in(legs))
+
+    decision = _compare_with_trades(books, block, side, key, filter(may_have_own_accounts, search), is_exact=True)
+    if decision.link or (decision.answer is Answer.REPEAT and not search.unread):
+        return decision
+    return Decision(Answer.NEW, is_cut_short=bool(search.unread))  # A trade that differs is simply another one.
+
+
+def _listing_if_unbooked(books: Books, key: TradeKey, trade: bytes, bit: int) -> Listings:
+    row = require_instruction(books, trade)
+    if not unbooked_by_terms(books, key, trade, row) & bit:
+        return []
+    found = find_listing(books, key._replace(reference=row.reference), trade)
+    return [(trade, found[1] if found else KeyedInstruction())]
+
+
 def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
     """Return a venue's trade or an allocation that a side may repeat without saying so; empty if there is none.
 
     A side that names a venue is never in doubt. One that is over the counter repeats no venue's trade. But it may
     repeat an allocation without a venue, unless it has a common reference, which would have found that allocation.
+    If too many equal trades of venues hide such an allocation, it is in doubt about the last one that was read.
     """
     is_unambiguous = side.row.venue or (side.row.otc and key.reference)
     if is_unambiguous or not has_listings(books, key.trade_day):
         return _NO_TRADE
     terms = terms_key(books, key, side.row, side.legs)
-    for identifier, _ in with_equal_terms(books, terms, key.bit_of(books, side.sender), BOTH_FIRMS):
-        block.effort.note(SlowPath.LISTED_TRADE)
-        if not side.row.otc or _has_no_venue(books, identifier):
-            return TradeId(identifier)
+    for class_ in (key.bit_of(books, side.sender), BOTH_FIRMS):
+        for count, (identifier, _) in enumerate(with_equal_terms(books, terms, class_, limit=_limit_of_doubts(block))):
+            block.effort.note(SlowPath.LISTED_TRADE)
+            if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
+                return TradeId(identifier)
     return _NO_TRADE
+
+
+def _limit_of_doubts(block: BlockContext) -> int:
+    """Return how many trades a search for a doubt reads. One beyond ``MAX_CANDIDATES`` shows that it is cut short."""
+    return MAX_CANDIDATES + block.has(Gate.EXACT_LINKS)
+
+
+def end_doubts(books: Books, block: BlockContext, terms: TermsKey, firm_bit: int, trade: TradeId) -> None:
+    """Have a firm's sides placed again if they are in doubt about a trade. It has booked that trade by another side."""
+    for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + firm_bit):
+        row = books.row(InstructionRow, side)
+        if row is not None and row.conflict == trade:
+            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, side)
 
 
 def _has_no_venue(books: Books, identifier: bytes) -> bool:
@@ -137,9 +202,12 @@ def _has_no_venue(books: Books, identifier: bytes) -> bool:
 
 
 def _compare_with_trades(
-    books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings
+    books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, candidates: Listings, *, is_exact: bool = False
 ) -> Decision:
-    """Choose among a side's candidates: the nearest equal one, or else the first that differs, or that has retired."""
+    """Choose among a side's candidates: the nearest equal one, or else the first that differs, or that has retired.
+
+    With ``is_exact``, a trade in other accounts of the side's firm differs, and the first 64 equal ones compete.
+    """
     equal: list[tuple[_Distance, Decision]] = []
     conflict = repeat = None
     for identifier, listing in candidates:
@@ -153,12 +221,13 @@ def _compare_with_trades(
 
         agreed = first_legs(books, trade, listing)
         add_search_work(block, len(agreed) * SEARCH_STEP_WORK)
-        if (link := compare_side(books, key, side, trade, agreed)) is None:
+        link = compare_side(books, key, side, trade, agreed)
+        if link is None or (is_exact and not has_own_accounts(books, key, side, link)):
             conflict = conflict or Decision(Answer.CONFLICT, trade.id)
             continue
         distance = _distance(books, key, side, link)
         equal.append((distance, Decision(Answer.COUNTERPART, trade.id, link)))
-        if distance == _EXACT:
+        if distance == _EXACT or (is_exact and len(equal) == MAX_CANDIDATES):
             break
 
     if equal:
@@ -205,14 +274,19 @@ def decide_report(
 
     ``sides`` are the sides that name the report. Their trades are compared first, and then those that only equal it.
     """
-    equal = dict(with_equal_terms(books, terms_key(books, key, report.row, report.legs), UNREPORTED))
+    terms = terms_key(books, key, report.row, report.legs)
+    equal = dict(with_equal_terms(books, terms, UNREPORTED, limit=_limit_of_doubts(block)))
     waiting_firms = 0  # The bits of the firms that have an unmatched side for this report.
     doubted = _NO_TRADE
     for side in sides:
         trade = load_trade(books, side)
         if trade is None:
-            return Decision(Answer.REPEAT, TradeId(side))
-        if trade.row.origin is Origin.PARTY and is_live(books, trade.id, trade.row):
+            if not block.has(Gate.EXACT_LINKS):
+                return Decision(Answer.REPEAT, TradeId(side))
+            doubted = doubted or TradeId(side)  # The venue of a retired trade is unknown.
+        elif block.has(Gate.EXACT_LINKS) and _has_other_venue(books, report, trade):
+            continue
+        elif trade.row.origin is Origin.PARTY and is_live(books, trade.id, trade.row):
             if trade.row.venue:  # Another report is linked to it.
                 return Decision(Answer.REPEAT, trade.id)
             agreed = first_legs(books, trade, equal.get(trade.id))
@@ -232,10 +306,18 @@ def decide_report(
     return Decision(Answer.NEW)
 
 
+def _has_other_venue(books: Books, report: TradeRecord, other: TradeRecord) -> bool:
+    venues = report.row.place_of_trade, other.row.place_of_trade
+    return all(venues) and len({firm_of(books, venue) for venue in venues}) == 2
+
+
 def _first_without_held_report(books: Books, trades: Iterable[bytes]) -> TradeId:
-    """Return the first trade that keeps no equal report in doubt yet. A trade can be repeated by only one report."""
-    for trade in trades:
-        if not any(held.has_same_figures for held in held_reports(books, trade)):
+    """Return the first trade that keeps no equal report in doubt yet. A trade can be repeated by only one report.
+
+    The trade beyond ``MAX_CANDIDATES`` is returned in any case, since the search ends there.
+    """
+    for count, trade in enumerate(trades):
+        if count == MAX_CANDIDATES or not any(held.has_same_figures for held in held_reports(books, trade)):
             return TradeId(trade)
     return _NO_TRADE
 
@@ -251,12 +333,16 @@ def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
 
 
 def sides_awaiting(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> list[bytes]:
-    """Return the sides without a reference that wait for this venue's trade with these terms, the nearest first."""
-    terms, venue = terms_key(books, key, report.row, first_legs(books, report)), report.row.place_of_trade
-    found = []
-    for identifier, _ in with_equal_terms(books, terms, AWAITING_REPORT + 1, AWAITING_REPORT + 2):
-        add_search_work(block, SEARCH_STEP_WORK)
-        side = load_trade(books, identifier)
-        if side and side.row.venue and venue and firm_of(books, side.row.venue) == firm_of(books, venue):
-            found.append((abs(terms_key(books, key, side.row, side.legs).cash - terms.cash), identifier))
+    """Return the sides without a reference that wait for this trade's venue, terms and accounts, the nearest first."""
+    legs, venue = first_legs(books, report), report.row.place_of_trade
+    terms, found = terms_key(books, key, report.row, legs), []
+    for bit in (1, 2):
+        own = trading_accounts(books, key, legs, bit)
+        for identifier in waiting_sides(books, key, terms, legs, bit):
+            add_search_work(block, SEARCH_STEP_WORK)
+            if block.has(Gate.EXACT_LINKS) and own != trading_accounts(books, key, legs_of(books, identifier), bit):
+                continue
+            side = load_trade(books, identifier)
+            if side and side.row.venue and venue and firm_of(books, side.row.venue) == firm_of(books, venue):
+                found.append((abs(terms_key(books, key, side.row, side.legs).cash - terms.cash), identifier))
     return [identifier for _, identifier in sorted(found)]

@@ -10,8 +10,9 @@ from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
 from p2pledger.market.features.settlement.lifecycle.holds import pass_holds
 from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+from p2pledger.market.features.settlement.matching.block_bookings import pass_bookings
 from p2pledger.market.features.settlement.matching.comparing import Link, states_all_deliveries
-from p2pledger.market.features.settlement.matching.decision import has_own_accounts
+from p2pledger.market.features.settlement.matching.decision import end_doubts, has_own_accounts
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -33,14 +34,13 @@ from p2pledger.market.features.settlement.trade.added_charges import add_charges
 from p2pledger.market.features.settlement.trade.parts import is_live, pass_consent
 from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
-    AWAITING_REPORT,
     UNBOOKED,
     KeyedInstruction,
-    TermsKey,
     TradeKey,
     add_search_work,
     find_listing,
     list_by_terms,
+    list_report,
     list_side,
     list_trade,
     listed,
@@ -48,10 +48,8 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     terms_key,
     unbooked_firms,
     unlist_by_terms,
-    with_equal_terms,
 )
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
-from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
@@ -88,9 +86,11 @@ def link_side(
         list_by_terms(books, key, principal, trade_row, old_listing.legs, is_reported=True)
     if key.reference:
         list_side(books, key, side.id, trade_row.origin)
-    _relist_by_reference(books, key, principal, trade_row)
+    _relist_by_reference(books, block, key, principal, trade_row)
 
-    _end_doubts(books, block, terms, key.bit_of(books, side.sender), principal)
+    end_doubts(books, block, terms, key.bit_of(books, side.sender), principal)
+    if block.has(Gate.EXACT_LINKS) and not pass_bookings(books, block, principal):
+        raise Refused(Reason.NOT_PERMITTED, "its trade has too many allocations: book those instead")
 
 
 def _put_follower(books: Books, side: TradeRecord, principal: TradeId, calendar: str, link: Link) -> None:
@@ -98,14 +98,6 @@ def _put_follower(books: Books, side: TradeRecord, principal: TradeId, calendar:
     row = with_due(books, side.id, side.row, None, 0)
     row = replace(row, calendar=calendar, pair=principal, is_principal=False)
     restate(books, side.id, row, row.counterparty, link.legs)
-
-
-def _end_doubts(books: Books, block: BlockContext, terms: TermsKey, firm_bit: int, trade: TradeId) -> None:
-    """Have a firm's sides placed again if they are in doubt about a trade. It has booked that trade by another side."""
-    for side, _ in with_equal_terms(books, terms, AWAITING_REPORT + firm_bit):
-        row = books.row(InstructionRow, side)
-        if row is not None and row.conflict == trade:
-            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, side)
 
 
 def _with_sides_affirmations(
@@ -124,13 +116,17 @@ def _with_sides_affirmations(
     return trade
 
 
-def _relist_by_reference(books: Books, key: TradeKey, principal: TradeId, trade: InstructionRow) -> None:
+def _relist_by_reference(
+    books: Books, block: BlockContext, key: TradeKey, principal: TradeId, trade: InstructionRow
+) -> None:
     """Move a trade's listing to the class of the firms that have still not booked it."""
     key = key._replace(reference=key.reference or trade.reference)  # The side may have found it by its terms.
     if found := find_listing(books, key, principal):
         row_key, listing = found
         books.put(KeyedInstruction, row_key, None)
-        list_trade(books, key, principal, trade, listing.legs)
+        list_trade(books, key, principal, trade, listing.legs, listing.booked_with_block)
+        if block.has(Gate.EXACT_LINKS):
+            list_report(books, key, principal, trade, listing.legs)
 
 
 def put_conflicting(books: Books, key: TradeKey, identifier: bytes, side: InstructionRow, trade: bytes) -> None:

@@ -60,6 +60,7 @@ from p2pledger.market.features.settlement.unusual import note_side
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
 
@@ -106,7 +107,9 @@ def place_instruction(
     if decision.answer is not Answer.NEW:
         _attach_to_trade(books, block, key, side, decision, is_new=is_new)
     elif row.venue:
-        _wait_for_report(books, key, side)
+        _wait_for_report(books, block, key, side)
+        if decision.is_cut_short:
+            retry_later(books, block, side)
     else:
         counterpart = _pair_or_wait(books, block, side, last)
         if key.reference:
@@ -120,13 +123,13 @@ def _list_for_later_report(books: Books, key: TradeKey, side: TradeRecord, count
         list_side(books, key, side.id)
 
 
-def _wait_for_report(books: Books, key: TradeKey, side: TradeRecord) -> None:
+def _wait_for_report(books: Books, block: BlockContext, key: TradeKey, side: TradeRecord) -> None:
     """List a side where its venue's report will look: under its common reference, or else under its terms."""
     put_instruction(books, side.id, replace(side.row, reason=IsoReason.CMIS))
     if key.reference:
         list_side(books, key, side.id)
     else:
-        list_side_by_terms(books, key, side.id, side.row)
+        list_side_by_terms(books, key, side.id, side.row, may_overflow=block.has(Gate.EXACT_LINKS))
 
 
 def _attach_to_trade(
@@ -273,6 +276,8 @@ def offer_trade(books: Books, block: BlockContext, identifier: bytes, trade: byt
         return
     side = TradeId(identifier)  # It has not matched, so it follows no other instruction.
     decision = decide_side(books, block, record_of(books, side, row), key, trade)
+    if decision.is_cut_short:
+        retry_later(books, block, record_of(books, side, row))
     if decision.answer is Answer.NEW or decision.is_in_doubt:
         return
 

@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.legs.charges import label_charges, pri
 from p2pledger.market.features.settlement.lifecycle.agreement import match_instruction
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
+from p2pledger.market.features.settlement.matching.block_bookings import bits_of, booking_firms
 from p2pledger.market.features.settlement.matching.comparing import (
     lacking_charges,
     states_all_deliveries,
@@ -29,6 +30,7 @@ from p2pledger.market.features.settlement.matching.comparing import (
 )
 from p2pledger.market.features.settlement.matching.decision import (
     Answer,
+    Decision,
     decide_report,
     decide_side,
     first_legs,
@@ -42,8 +44,10 @@ from p2pledger.market.features.settlement.matching.placing import (
     retry_later,
     wait_for_registration,
 )
+from p2pledger.market.features.settlement.matching.repeated_reports import compare_with_reports
 from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import (
+    ALREADY_REPORTED,
     MAX_UNMATCHED_DAYS,
     REPEATS_TRADE,
     TOO_MANY_SIDES,
@@ -73,12 +77,15 @@ from p2pledger.market.features.settlement.trade.parts import Pieces, allocations
 from p2pledger.market.features.settlement.trade.record import TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     MAX_CANDIDATES,
+    REPORTED,
     SIDE,
     UNREPORTED,
     KeyedInstruction,
     TradeKey,
     find_by_terms,
+    key_of,
     list_by_terms,
+    list_report,
     list_trade,
     subject_of,
     terms_key,
@@ -88,6 +95,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
@@ -113,9 +121,18 @@ def place_report(
         return
 
     named = sides_with(books, block, key, SIDE) if key.reference else []
+    among_reports = Decision(Answer.NEW)
+    if key.reference and block.has(Gate.EXACT_LINKS):
+        among_reports = compare_with_reports(books, block, report, key)
+    if among_reports.answer is Answer.REPEAT:
+        _reject(books, block, report, ALREADY_REPORTED)
+        return
+
     has_unread_sides = len(named) == MAX_CANDIDATES  # The firms' trade may be among those.
     sides = [*named, *sides_awaiting(books, block, report, key)]
     decision = decide_report(books, block, report, key, sides)
+    if decision.answer is Answer.NEW:
+        decision = among_reports
     trade = load_trade(books, decision.trade) if decision.trade else None
     if decision.answer is Answer.REPEAT or has_unread_sides:
         _reject(books, block, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
@@ -271,6 +288,8 @@ def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRe
     if books.row(InstructionRow, trade):
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
         books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
+    if block.has(Gate.EXACT_LINKS):
+        list_report(books, key, report.id, report.row)
     row = report.row.with_situation(Situation.IN_DOUBT)
     put_instruction(books, report.id, replace(row, conflict=trade, reason=IsoReason.NMAT))
     retry_later(books, block, report)
@@ -278,10 +297,18 @@ def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRe
 
 def _without_doubt(books: Books, report: TradeRecord) -> InstructionRow:
     """Forget a report's doubt, and the firms' answers to it. Return its row."""
+    _unlist_doubt(books, report)
     for account, affirmation in list(participants_of(books, report.id)):
         if affirmation.cancels:
             books.put(AffirmationRow, affirmation_key(report.id, account), replace(affirmation, cancels=False))
     return replace(report.row, conflict=b"", cancels=0)
+
+
+def _unlist_doubt(books: Books, report: TradeRecord) -> None:
+    """Delete the listing by which a repeat finds a report in doubt."""
+    key = key_of(books, report.id, report.row) if report.row.conflict else None
+    if key and books.row(KeyedInstruction, key.row_key(REPORTED, report.id)):
+        books.put(KeyedInstruction, key.row_key(REPORTED, report.id), None)
 
 
 def _link_report(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeRecord) -> None:
@@ -297,6 +324,7 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
     agreed = first_legs(books, trade, listing)
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
 
+    _unlist_doubt(books, report)
     trade_row = _with_affirmations(books, block, report, trade.id, agreed)
     report_row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
     books.put(InstructionRow, report.id, replace(report_row, pair=trade.id, is_principal=False))
@@ -380,11 +408,12 @@ def cancel_in_doubt(
 
 
 def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, allocations: Sequence[TradeId]) -> None:
-    """List a block's allocations as trades that neither firm has booked, and offer them to the sides that name them.
+    """List a block's allocations as trades with the block's bookings, and offer them to the sides that name them.
 
     If the firms have matched an allocation already, their trade takes its place.
     """
     replacements: dict[bytes, bytes] = {}
+    firms = booking_firms(books, block_trade) if block.has(Gate.EXACT_LINKS) else []
     for identifier in allocations:
         piece = record_of(books, identifier, require_instruction(books, identifier))
         if (key := subject_of(books, identifier, piece.row)) is None:
@@ -404,7 +433,7 @@ def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, a
             continue
         if decision.answer is not Answer.NEW and any(_has_matched(books, side) for side in named):
             raise Refused(Reason.BAD_PART, f"{key.reference} already names another trade")
-        list_trade(books, key, identifier, piece.row)
+        list_trade(books, key, identifier, piece.row, booked_with_block=bits_of(books, key, firms))
         list_by_terms(books, key, identifier, piece.row, is_reported=True)
         for side in (*named, *sides_awaiting(books, block, piece, key)):
             offer_trade(books, block, side, identifier)

@@ -46,6 +46,8 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import since
 from p2pledger.primitives.text.amounts import amount_text
 
+MAX_SUCCESSORS: Final = 256
+"""The most allocations and novated sides of a trade that an operation on one of its sides changes."""
 _MAX_LEGS: Final = 16
 _NOT_SPLITTABLE: Final = f"parts need one delivery and at most {_MAX_LEGS} legs"
 _REFERENCE_BYTES: Final = 35

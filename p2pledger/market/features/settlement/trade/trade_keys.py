@@ -12,8 +12,12 @@ listing's *class* says who will look for it. Each of the two firms has a bit, 1 
     4       reference   a side that is linked to a venue's trade          an affirmation without an own reference
     5, 6    terms       a side that awaits its venue, or is in doubt      a venue's later report
     7       terms       the firms' own trade                              a venue's later report
+    8       reference   a report that both firms have booked, or in doubt a repeat of that report
 
 A new side reads only the trades with its firm's bit, so any number of trades may share a reference or their terms.
+
+A report reads only 64 sides of a class. So a waiting side that finds its class full is listed in an *overflow* group
+for its own account (``TermsKey.overflow``). A report looks there too, and finds it among any number of equal sides.
 
 A row is deleted when its instruction is cancelled. Otherwise it outlives the instruction, until the duplicate window
 has passed its trade date.
@@ -35,7 +39,15 @@ from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.legs.charges import label_charges, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    LegRow,
+    Matched,
+    TradeId,
+    accounts_in,
+    legs_of,
+    require_instruction,
+)
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
@@ -59,6 +71,8 @@ AWAITING_REPORT: Final = 4
 """By terms, plus its firm's bit: a side without a reference that waits for its venue, or a side in doubt."""
 UNREPORTED: Final = 7
 """By terms: the firms' own trade, which a venue may yet report."""
+REPORTED: Final = 8
+"""By reference: a venue's report that no side seeks, because both firms have booked it, or because it is in doubt."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -73,6 +87,8 @@ class KeyedInstruction(PartRow):
     legs: tuple[LegRow, ...] = ()
     replaces_allocation: Annotated[bool, since(9)] = False
     """Whether the side's trade has taken an allocation's place. It takes no second one."""
+    booked_with_block: Annotated[int, since(10)] = 0
+    """In an allocation's listing by reference, the bits of the firms that have booked its block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +152,10 @@ class TermsKey(NamedTuple):
         reach = min(self.cash + tolerance, U64_MAX).to_bytes(8) + max(self.cash - tolerance, 0).to_bytes(8)
         return KeyedInstruction.key(self.group + bytes((class_,)) + reach, identifier)
 
+    def overflow(self, account: bytes) -> TermsKey:
+        """Return the key of an account's further sides: the date, the digest's second half, and the account."""
+        return self._replace(group=self.group[:4] + self.group[12:] + account[:8])
+
 
 def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
     principal = principal_legs(label_charges(books, legs, row.place_of_trade))
@@ -189,8 +209,15 @@ def reference_of(books: Books, row: InstructionRow) -> str:
 
 def listed(books: Books, key: TradeKey, *classes: int, only: bytes = b"") -> list[tuple[bytes, KeyedInstruction]]:
     """Return the first instructions of these classes with a trade key, or ``only`` that one."""
+    return list(islice(scan_by_reference(books, key, *classes, only=only), MAX_CANDIDATES))
+
+
+def scan_by_reference(
+    books: Books, key: TradeKey, *classes: int, only: bytes = b""
+) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    """Yield what ``listed`` returns, without a limit. The caller sets one."""
     scans = (books.rows(KeyedInstruction, KeyedInstruction.prefix(key.prefix(each) + only)) for each in classes)
-    return [(row_key[38:70], row) for row_key, row in islice(chain.from_iterable(scans), MAX_CANDIDATES)]
+    return ((row_key[38:70], row) for row_key, row in chain.from_iterable(scans))
 
 
 def has_listings(books: Books, trade_day: int) -> bool:
@@ -198,15 +225,36 @@ def has_listings(books: Books, trade_day: int) -> bool:
     return books.has_rows(KeyedInstruction, KeyedInstruction.prefix(min(trade_day, LAST_DAY).to_bytes(4)))
 
 
-def with_equal_terms(books: Books, terms: TermsKey, *classes: int) -> list[tuple[bytes, KeyedInstruction]]:
-    """Return the first instructions of these classes whose cash is within reach of these terms."""
-    return [(row_key[38:70], row) for each in classes for row_key, row in _near(books, terms, each)]
+def with_equal_terms(
+    books: Books, terms: TermsKey, *classes: int, limit: int = MAX_CANDIDATES
+) -> list[tuple[bytes, KeyedInstruction]]:
+    """Return the first instructions of each of these classes whose cash is within reach of these terms."""
+    return [(row_key[38:70], row) for each in classes for row_key, row in _near(books, terms, each, limit)]
 
 
-def _near(books: Books, terms: TermsKey, class_: int) -> Iterator[tuple[bytes, KeyedInstruction]]:
+def scan_unbooked(books: Books, terms: TermsKey, bit: int) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    """Yield the trades with these terms that a firm has not booked, without a limit. The caller sets one."""
+    return ((row_key[38:70], row) for each in (bit, BOTH_FIRMS) for row_key, row in _near(books, terms, each, None))
+
+
+def waiting_sides(books: Books, key: TradeKey, terms: TermsKey, legs: Sequence[LegRow], bit: int) -> list[bytes]:
+    """Return a firm's first sides with these terms, and those in the overflow of its account in these legs."""
+    groups = terms, *(terms.overflow(account) for account in sorted(trading_accounts(books, key, legs, bit))[:1])
+    return [side for each in groups for side, _ in with_equal_terms(books, each, AWAITING_REPORT + bit)]
+
+
+def trading_accounts(books: Books, key: TradeKey, legs: Sequence[LegRow], bit: int) -> set[bytes]:
+    """Return the accounts in which a firm delivers or receives the security."""
+    deliveries = (leg for leg in legs if leg.asset == key.security)
+    return {account for account in accounts_in(deliveries) if key.bit_of(books, account) == bit}
+
+
+def _near(
+    books: Books, terms: TermsKey, class_: int, limit: int | None = MAX_CANDIDATES
+) -> Iterator[tuple[bytes, KeyedInstruction]]:
     prefix, lowest = KeyedInstruction.prefix(terms.group + bytes((class_,))), terms.cash - terms.tolerance
     after = (prefix + (lowest - 1).to_bytes(8)).ljust(PART_KEY_WIDTH, b"\xff") if lowest > 0 else None
-    for row_key, row in islice(books.rows(KeyedInstruction, prefix, after), MAX_CANDIDATES):
+    for row_key, row in islice(books.rows(KeyedInstruction, prefix, after), limit):
         if int.from_bytes(row_key[30:38]) <= terms.cash + terms.tolerance:
             yield row_key, row
         elif class_ in UNBOOKED:  # These have no tolerance, so the rest is further away.
@@ -216,7 +264,7 @@ def _near(books: Books, terms: TermsKey, class_: int) -> Iterator[tuple[bytes, K
 def unbooked_trades(books: Books, key: TradeKey, bit: int) -> Iterator[bytes]:
     """Yield some trades that lack a firm's booking, and differ from a trade key at most in the common reference."""
     rows = islice(books.rows(KeyedInstruction, KeyedInstruction.prefix(key.group)), MAX_CANDIDATES)
-    return (row_key[38:70] for row_key, _ in rows if row_key[37] & bit)
+    return (row_key[38:70] for row_key, row in rows if row_key[37] & bit & ~row.booked_with_block)
 
 
 def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
@@ -228,14 +276,22 @@ def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
     return 0 if senders else BOTH_FIRMS
 
 
+def unbooked_by_terms(books: Books, key: TradeKey, identifier: bytes, trade: InstructionRow) -> int:
+    """Return the bits of the firms that may find a trade by its terms: they have booked neither it nor its block."""
+    found = find_listing(books, key._replace(reference=trade.reference), identifier) if trade.reference else None
+    return unbooked_firms(books, key, trade) & ~(found[1].booked_with_block if found else 0)
+
+
 def list_side(books: Books, key: TradeKey, identifier: bytes, origin: Origin = Origin.PARTY) -> None:
     """List a side. ``origin`` is that of its trade."""
     books.put(KeyedInstruction, key.row_key(SIDE, identifier), None)
     _put_listing(books, key, key.row_key(ON_VENUE_TRADE if origin is Origin.VENUE else SIDE, identifier))
 
 
-def _put_listing(books: Books, key: TradeKey, row_key: bytes, legs: Sequence[LegRow] = ()) -> None:
-    books.put(KeyedInstruction, row_key, KeyedInstruction(tuple(legs)))
+def _put_listing(
+    books: Books, key: TradeKey, row_key: bytes, legs: Sequence[LegRow] = (), booked_with_block: int = 0
+) -> None:
+    books.put(KeyedInstruction, row_key, KeyedInstruction(tuple(legs), booked_with_block=booked_with_block))
     for firm in key.firms:
         if party_of(books, firm) is None and books.row(KeyedAccount, KeyedAccount.key(firm)) is None:
             books.put(KeyedAccount, KeyedAccount.key(firm), KeyedAccount())
@@ -250,20 +306,34 @@ def add_search_work(block: BlockContext, work: int) -> None:
 
 
 def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes, KeyedInstruction] | None:
-    """Return the key and row under which a trade is listed, if it lacks a booking."""
-    for unbooked in UNBOOKED:
-        row_key = key.row_key(unbooked, identifier)
+    """Return the key and row under which a trade is listed by reference, if it lacks a booking or is a report."""
+    for class_ in (*UNBOOKED, REPORTED):
+        row_key = key.row_key(class_, identifier)
         if (row := books.row(KeyedInstruction, row_key)) is not None:
             return row_key, row
     return None
 
 
 def list_trade(
-    books: Books, key: TradeKey, identifier: TradeId, trade: InstructionRow, legs: Sequence[LegRow] = ()
+    books: Books,
+    key: TradeKey,
+    identifier: TradeId,
+    trade: InstructionRow,
+    legs: Sequence[LegRow] = (),
+    booked_with_block: int = 0,
 ) -> None:
     """List a trade for the firms that have no booking on it. ``legs`` are those of its former listing."""
     if unbooked := unbooked_firms(books, key, trade):
-        _put_listing(books, key, key.row_key(unbooked, identifier), legs or agreed_legs(books, identifier, trade))
+        legs = legs or agreed_legs(books, identifier, trade)
+        _put_listing(books, key, key.row_key(unbooked, identifier), legs, booked_with_block)
+
+
+def list_report(
+    books: Books, key: TradeKey, identifier: TradeId, row: InstructionRow, legs: Sequence[LegRow] = ()
+) -> None:
+    """Keep a venue's report under its reference, unless it is listed there for a firm that has yet to book it."""
+    if row.origin is Origin.VENUE and key.reference and find_listing(books, key, identifier) is None:
+        _put_listing(books, key, key.row_key(REPORTED, identifier), legs or agreed_legs(books, identifier, row))
 
 
 def list_by_terms(
@@ -281,7 +351,7 @@ def list_by_terms(
     """
     class_ = 0
     if is_reported or trade.origin is Origin.VENUE:
-        class_ = unbooked_firms(books, key, trade)
+        class_ = unbooked_by_terms(books, key, identifier, trade)
     elif not trade.venue and any(venues_of(books, key.security)):
         class_ = 0 if all(side.otc for side in record_of(books, identifier, trade).sides) else UNREPORTED
     if class_:
@@ -290,9 +360,19 @@ def list_by_terms(
         _put_listing(books, key, terms.row_key(class_, identifier), kept)
 
 
-def list_side_by_terms(books: Books, key: TradeKey, identifier: TradeId, side: InstructionRow) -> None:
+def list_side_by_terms(
+    books: Books, key: TradeKey, identifier: TradeId, side: InstructionRow, *, may_overflow: bool = False
+) -> None:
     terms = terms_key(books, key, side, legs_of(books, identifier))
-    _put_listing(books, key, terms.row_key(AWAITING_REPORT + key.bit_of(books, side.by), identifier))
+    class_ = AWAITING_REPORT + key.bit_of(books, side.by)
+    if may_overflow and len(with_equal_terms(books, terms, class_)) == MAX_CANDIDATES:
+        terms = _overflow_of(books, key, terms, identifier, side)
+    _put_listing(books, key, terms.row_key(class_, identifier))
+
+
+def _overflow_of(books: Books, key: TradeKey, terms: TermsKey, identifier: bytes, side: InstructionRow) -> TermsKey:
+    accounts = trading_accounts(books, key, legs_of(books, identifier), key.bit_of(books, side.by))
+    return terms.overflow(min(accounts, default=side.by))
 
 
 def unlist_by_terms(books: Books, terms: TermsKey, identifier: TradeId, *classes: int) -> KeyedInstruction | None:
@@ -325,6 +405,9 @@ def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[
         terms = terms_key(books, key, row, agreed_legs(books, identifier, row) or legs_of(books, identifier))
         if found := find_by_terms(books, terms, identifier):
             yield found
+        elif row.venue and row.matched is Matched.UNMATCHED and row.legs_there == row.leg_count:
+            if found := find_by_terms(books, _overflow_of(books, key, terms, identifier, row), identifier):
+                yield found
 
 
 def keep_agreed_legs(books: Books, identifier: TradeId, trade: InstructionRow) -> None:

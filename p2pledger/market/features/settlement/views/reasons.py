@@ -54,6 +54,7 @@ from p2pledger.market.reading.shortfalls import lacks_text
 from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.matching import WITHDRAWN
 from p2pledger.primitives.responses.views import ShortLine, SideLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
@@ -231,6 +232,8 @@ class Standing:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
             case IsoReason.CANI if row.situation in (Situation.SUPERSEDED, Situation.BOOKED_BY_FIRMS):
                 return _Reason("CANI", row.rule)
+            case IsoReason.CANI if row.rule == WITHDRAWN:
+                return _Reason("CANI", f"its sender withdrew it; {WITHDRAWN}")
             case IsoReason.CANI if row.situation is Situation.REJECTED_BY_PARTICIPANT:
                 return _Reason("CANI", "a participant that had not agreed to it rejected it")
             case IsoReason.CANI if count := self._pieces.allocations:

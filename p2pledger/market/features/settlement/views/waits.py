@@ -6,11 +6,17 @@ from typing import NamedTuple
 
 from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
-from p2pledger.market.features.settlement.rows import BEING_REGISTERED, MATCH_REFUSED, InstructionRow, Situation
+from p2pledger.market.features.settlement.rows import (
+    BEING_REGISTERED,
+    MATCH_REFUSED,
+    InstructionRow,
+    Situation,
+    legs_of,
+)
 from p2pledger.market.features.settlement.search.match_index import find_counterpart
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.trade.record import record_of
-from p2pledger.market.features.settlement.trade.trade_keys import subject_of
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of, trading_accounts
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -39,7 +45,7 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
         return None
     if row.conflict:
         is_in_doubt = row.situation is Situation.IN_DOUBT and _is_still_in_doubt(read, identifier, row)
-        return _doubt(read, row.conflict) if is_in_doubt else None
+        return _doubt(read, row, row.conflict) if is_in_doubt else None
     return _wait_of_side(read, identifier, row)
 
 
@@ -57,11 +63,15 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
     equal = doubted_trade(books, read.block, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
     if row.venue:
         sentence = f"it waits for the report of {read.owner_text(row.venue)}"
+        if equal and (accounts := _other_own_accounts(read, identifier, row, equal)):
+            choice = "if it is this side's trade, correct the account, or give that trade's reference"
+            sentence += f"; the equal trade {equal.hex()[:16]} is in {accounts}: {choice}"
+            return Wait("SAFE", f"{sentence}. A hold on this side does not stop that trade", "correct_instruction")
         if equal:
             sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference, accounts or charges"
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")
     if equal:
-        return _doubt(read, equal)
+        return _doubt(read, row, equal)
     if row.situation is not Situation.MATCH_REFUSED:
         return None
     if find_counterpart(books, statement_of(books, identifier, row, with_accounts=True)) is None:
@@ -73,10 +83,26 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
     return Wait("OTHR", sentence, "wait")
 
 
-def _doubt(read: Reading, trade: bytes) -> Wait:
+def _other_own_accounts(read: Reading, identifier: bytes, side: InstructionRow, trade: bytes) -> str:
+    """Name the accounts of a side's firm in an equal trade, if only they keep a side without a reference from it."""
+    books, key = read.books, subject_of(read.books, identifier, side)
+    if key is None or key.reference or not read.block.has(Gate.EXACT_LINKS):
+        return ""
+    bit = key.bit_of(books, side.by)
+    stated, reported = (trading_accounts(books, key, legs_of(books, each), bit) for each in (identifier, trade))
+    if not reported or reported == stated:
+        return ""
+    names = [read.labels.account(each) or each.hex()[:16] for each in sorted(reported) if read.scope.may_read(each)]
+    return f"the account {', '.join(names)}" if names else "another account"
+
+
+def _doubt(read: Reading, side: InstructionRow, trade: bytes) -> Wait:
     if (row := read.books.row(InstructionRow, trade)) and not row.place_of_trade:
         choice = "if it is, give that reference; if not, give another, and declare it over the counter"
         return Wait("OTHR", f"it may be the allocation {row.reference}: {choice}", "correct_instruction")
+    if row and side.otc:
+        sentence = "too many unbooked trades equal it to rule out an allocation: give it a common reference"
+        return Wait("OTHR", sentence, "correct_instruction")
     if row is None:
         choice = "if it is, cancel your side; if not, give its place of trade and its own common reference"
         return Wait("OTHR", f"it may be the retired trade {trade.hex()[:16]}: {choice}", "correct_instruction")

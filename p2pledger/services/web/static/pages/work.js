@@ -39,6 +39,8 @@ const OPERATIONS = {
   hold: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: true }),
   release: ({ id }, party) => encodeOperation("set_hold", { instruction: id, party, on: false }),
   cancel: ({ id }, by) => encodeOperation("cancel", { instruction: id, by }),
+  withdraw: ({ id }, by) => encodeOperation("cancel", { instruction: id, by }),
+  keep: ({ id }, by) => encodeOperation("keep_instruction", { instruction: id, by }),
 };
 
 const actorsOf = (row, action) => row.actions.filter((each) => each.action === action);
