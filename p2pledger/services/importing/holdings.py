@@ -82,7 +82,8 @@ class Holdings:
             raise BadCell("quantity", money_fault)
         if line.kind == AssetKind.SECURITY and not quantity.startswith("-"):
             stated, quotation = StatedAmounts(*amounts), await market.quotation(asset)
-            quantity, _, doubt, _ = resolve_holding(stated, self._format, quotation, is_template=is_template)
+            legs = resolve_holding(stated, self._format, quotation, is_template=is_template)
+            quantity, doubt = legs.quantity, legs.doubt
             self._converted_count += stated.is_value_converted and not doubt
         try:
             amount = units("quantity", quantity, line)

@@ -237,8 +237,8 @@ class Trades:
             settle_day = market.add_business_days(trade_day, int(settles[2:]), calendar, asset.asset)
         elif (settle_day := _parse_day(settles)) < trade_day:
             raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
-        days = trade_day, max(settle_day, self._first_day)
-        return ImportedTrade(salt, reference, *days, *sides, *legs, calendar, *marks, 0, doubt, has_charges)
+        terms = trade_day, max(settle_day, self._first_day), *sides, *legs, calendar
+        return ImportedTrade(salt, reference, *terms, *marks, doubt=doubt, has_charges=has_charges)
 
     def _earlier(self, salt: bytes, action: str) -> Row | None:
         """Return the earlier row with the same reference, or None if the new row may not repeat that reference.
