@@ -58,7 +58,7 @@ PUBLIC_METHODS = {
         "Report": "check is_complete ok",
     },
     "ledger": {
-        "Ledger": """accept_break find_route pay_by_route side_answers trade_breaks
+        "Ledger": """accept_break find_route firm_trade pay_by_route side_answers trade_breaks
             aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
             app application application_events application_wake_ups call query

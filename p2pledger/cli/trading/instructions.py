@@ -39,6 +39,7 @@ from p2pledger.cli.shared.views import (
     time_text,
     who_text,
 )
+from p2pledger.cli.trading.firm_trade import fetch_firm_trade, print_firm_trade
 from p2pledger.client.api.preparing.own_sides import fetch_side_status
 from p2pledger.client.api.preparing.places import fetch_place_of_trade, place_text
 from p2pledger.client.api.preparing.references import resolve_instruction
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.reading.queries import Queries
     from p2pledger.client.api.views.base import Viewed
     from p2pledger.primitives.notation.values import Names
+    from p2pledger.primitives.responses.firm_trade import FirmTrade
     from p2pledger.primitives.responses.matching import InstructionTerms, SideStatus, TradeBreaks
     from p2pledger.primitives.responses.views import (
         Forecast,
@@ -138,9 +140,17 @@ def reason_text(code: str, why: str) -> str:
 @instruction_app.command("show")
 @command
 def instruction_show(
-    identifier: InstructionArgument, common: Common, by: ByOption = "", reader: LookOption = "", at: AtOption = ""
+    identifier: InstructionArgument,
+    common: Common,
+    by: ByOption = "",
+    who: Annotated[
+        str,
+        typer.Option("--for", metavar="WHO", help="Show the whole trade as this party sees it; by default its sender."),
+    ] = "",
+    reader: LookOption = "",
+    at: AtOption = "",
 ) -> None:
-    """Show an instruction's status, history, affirmations and legs.
+    """Show an instruction's status, history, affirmations and legs, and its whole trade.
 
     \b
     Example: p2pledger instruction show T-1
@@ -151,14 +161,16 @@ def instruction_show(
 
     own, place, charges = "", NO_PLACE, InstructionCharges()
     status: SideStatus | None = None
+    trade: FirmTrade | None = None
 
     async def query(client: Queries, names: Names) -> Viewed[InstructionReasons]:
-        nonlocal own, status, place, charges
-        maker = account_named_by(names, by) if by else b""
+        nonlocal own, status, place, charges, trade
+        maker, account = (account_named_by(names, each) if each else b"" for each in (by, who))
         wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         answer, own = await client.instruction_reasons(wanted), (await _own_references(client, [wanted]))[wanted]
         status, place = await fetch_side_status(client, wanted), await fetch_place_of_trade(client, wanted)
         charges = (await client.instruction_charges(wanted)).statement
+        trade = await fetch_firm_trade(client, wanted, account)
         return answer
 
     answer, names = read_view(common.directory, common.node, query, reader, at=at)
@@ -166,7 +178,7 @@ def instruction_show(
     found, line = reasons.told, reasons.told.line
     if common.as_json:
         more = {"why": reasons.why, "sides": plain_of(reasons.sides), "short": plain_of(reasons.short)}
-        more |= {"place_of_trade": plain_of(place), "charges": plain_of(charges)}
+        more |= {"place_of_trade": plain_of(place), "charges": plain_of(charges), "trade": plain_of(trade)}
         emit_response(
             "instruction.show", answer, found, **more, own_reference=own, side=plain_of(status) if status else None
         )
@@ -226,6 +238,9 @@ def instruction_show(
         kinds = iter(["own"] * len(charges.own) + ["added"] * len(charges.added))
         print()
         print(listing((*charges.own, *charges.added), ("charge", lambda leg: next(kinds)), *columns))
+    if trade:
+        print()
+        print_firm_trade(trade, names)
 
 
 @instruction_app.command("simulate")

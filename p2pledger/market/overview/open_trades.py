@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.timing.closures import foreseen
 from p2pledger.market.features.settlement.views.affirming import unbooked_key
 from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Breaks, terms_of
+from p2pledger.market.features.settlement.views.firm_sides import further_reference
 from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line
 from p2pledger.market.features.settlement.views.reasons import MEANINGS, Standing
 from p2pledger.market.features.settlement.views.selection import hindered_instructions
@@ -112,8 +113,6 @@ class _Queue:
         }
         if not is_in[self._name]:
             return None
-        sides = (require_instruction(read.books, each) for each in row.followers if each != row.pair)
-        linked = next((side for side in sides if side.by in accounts), None)
         if row.pair and not is_ours and row.counterparty in accounts and not is_in["affirm"]:
             key, row = row.pair, require_instruction(read.books, row.pair)
         row = foreseen(read.books, row)
@@ -137,7 +136,8 @@ class _Queue:
         theirs, differences = (near.theirs, near.differences) if near else (None, ())
         line, queues = instruction_line(key, row, code), tuple(filter(is_in.get, QUEUES))
         terms = terms_of(read, key, row)
-        terms = replace(terms, own_reference=linked.own_reference) if linked else terms
+        if is_matched and (reference := further_reference(read.books, key, accounts, row.reference)):
+            terms = replace(terms, own_reference=reference)
         return OpenTrade(line, why, terms, theirs, differences, queues, actions, requests)
 
     def rejected_side(self, key: bytes, row: InstructionRow) -> OpenTrade | None:

@@ -65,7 +65,8 @@ class FirmTrade:
     """A trade as one firm sees it, over all its parts, allocations and sides with a central counterparty.
 
     ``trade`` is the instruction that stands for the trade, and ``side`` the firm's own instruction, if it has one.
-    ``account`` is the account in which the firm trades. ``own_reference`` is that of its side, or else the common one.
+    ``account`` is the account in which the firm trades. ``own_reference`` is the one that its side gave, or the common
+    reference if it has no side.
 
     ``counterparty`` is the other firm, also after a novation. It is an account if a closed network hides its owner, and
     empty if there are several. ``delivers`` says whether the firm delivers the securities.

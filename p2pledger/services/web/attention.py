@@ -39,6 +39,7 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
     require_instruction,
 )
+from p2pledger.market.features.settlement.views.firm_sides import further_reference, own_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.selection import hindered_task_keys
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
@@ -212,10 +213,12 @@ def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool
         is_blocked = row.reason not in IN_TIME or (row.matched is Matched.MATCHED and row.affirmed < row.participants)
         is_wanted = has_failed if is_failing else not has_failed and (is_unmatched or is_blocked)
         if is_wanted and concerns(read, identifier, row):
-            deadline_ms, sides = row.expires_ms, (row.by, row.counterparty)
-            if own and row.pair and row.counterparty in own:  # The reader knows it by its own reference.
-                identifier, row = row.pair, require_instruction(read.books, row.pair)
-            yield AttentionItem("instruction", identifier.hex(), row.reference, *sides, deadline_ms=deadline_ms)
+            deadline_ms, sides, title = row.expires_ms, (row.by, row.counterparty), row.reference
+            if own:  # The reader knows it by its own reference.
+                identifier = own_instruction(read.books, identifier, own)
+                title = require_instruction(read.books, identifier).reference
+                title = further_reference(read.books, identifier, own, title) or title
+            yield AttentionItem("instruction", identifier.hex(), title, *sides, deadline_ms=deadline_ms)
 
 
 def _recoveries(context: ReadContext, own: _Own) -> _Items:

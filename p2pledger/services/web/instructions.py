@@ -9,14 +9,15 @@ from itertools import islice
 from typing import Annotated, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.parties import customer_of, holder_of
 from p2pledger.market.features.settlement.indexes import QUEUED
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.views.firm_sides import own_instruction
 from p2pledger.market.features.settlement.views.selection import hindered_task_keys, open_task_keys
 from p2pledger.market.holdings.due import DueItem
 from p2pledger.market.index.unsettled import IN_TIME
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.charges import InstructionCharges
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.matching import NO_PLACE, PlaceOfTrade, TradeBreaks
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
@@ -38,6 +39,7 @@ class InstructionAnswer:
     ``forecast`` is the outcome if it settled now; null once it has ended. ``steps`` are the steps reached, out of
     entry, matched, irrevocable and final. ``block_steps`` are those of its settlement block. If ``retired``, it has
     left the state, and ``/records`` proves it. ``charges`` says which legs are charges, and lists the added ones.
+    ``trade`` is its whole trade as one firm sees it; null if the reader may read no firm's view.
     """
 
     instruction: InstructionReasons
@@ -47,6 +49,7 @@ class InstructionAnswer:
     retired: bool = False
     place_of_trade: PlaceOfTrade = NO_PLACE
     charges: InstructionCharges | None = None
+    trade: FirmTrade | None = None
 
 
 def instructions(
@@ -80,10 +83,9 @@ def _open_trades(
 ) -> Iterator[tuple[bytes, InstructionReasons]]:
     """Yield the open trades of these scheduled tasks that the reader may see, each with its task's key.
 
-    With ``accounts``, yield only their trades, and of a matched pair their own instruction.
+    With ``accounts``, yield only their trades, each by their firm's own instruction if it has one.
     """
     books = context.read.books
-    brokers = {holder_of(books, each) for each in accounts if customer_of(books, each) in accounts}
     for key in (key for key in keys if key[8] in QUEUED):
         item = DueItem.of(key)
         row = books.row(InstructionRow, item.reference)
@@ -92,11 +94,11 @@ def _open_trades(
         if accounts and row.by not in accounts and row.counterparty not in accounts:
             if not any(leg.giver in accounts or leg.taker in accounts for leg in legs_of(books, item.reference)):
                 continue
-        own = row.pair if row.pair and row.counterparty in accounts else item.reference
-        found = None
-        if own != row.pair and row.pair and row.by not in accounts and holder_of(books, row.counterparty) in brokers:
-            found = context.visible("instruction_reasons", row.pair)  # A customer's side is her broker's instruction.
-        if (found := found or context.visible("instruction_reasons", own)) is not None:
+        own = own_instruction(books, item.reference, accounts) if accounts else item.reference
+        found = context.visible("instruction_reasons", own)
+        if found is None and own != item.reference:  # A customer may not read every side of her broker.
+            found = context.visible("instruction_reasons", item.reference)
+        if found is not None:
             yield key, found
 
 
@@ -133,9 +135,11 @@ def trade_breaks(context: ReadContext, who: Account, after: Annotated[Reference,
     return found
 
 
-def instruction(context: ReadContext, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
+def instruction(
+    context: ReadContext, instruction: Annotated[str, within(1, 64)], account: MaybeAccount = b""
+) -> InstructionAnswer:
     """One instruction by identifier or reference, with its lifecycle, each side's reason code, any shortfall, and a
-    settlement forecast."""
+    settlement forecast. Its whole trade is shown as the firm of ``account`` sees it; by default, as its sender does."""
     identifier = instruction_named(context, instruction)
     height, found = context.view_at("instruction_reasons", identifier)
     line, steps = found.told.line, [moment for moment in found.told.moments if moment.height]
@@ -151,7 +155,8 @@ def instruction(context: ReadContext, instruction: Annotated[str, within(1, 64)]
     way = steps_of(context, context.block(final).header) if final >= context.past.first_height else ()
     _, place = context.view_at("place_of_trade", identifier)
     _, charges = context.view_at("instruction_charges", identifier)
-    return InstructionAnswer(found, forecast, tuple(steps), way, height < context.height, place, charges)
+    trade = (context.view if account else context.visible)("firm_trade", identifier, account, 0)
+    return InstructionAnswer(found, forecast, tuple(steps), way, height < context.height, place, charges, trade)
 
 
 def _matched(context: ReadContext, identifier: bytes, last: int) -> MomentLine:

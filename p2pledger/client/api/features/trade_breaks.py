@@ -1,4 +1,4 @@
-"""Predicts what becomes of sides, lists trade breaks, and corrects the instructions that cause them."""
+"""Shows a firm's trade, predicts what becomes of sides, lists trade breaks, and corrects their instructions."""
 
 from __future__ import annotations
 
@@ -7,16 +7,30 @@ from functools import partial
 
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.preparing.references import correction_fields
+from p2pledger.client.api.preparing.references import correction_fields, resolve_instruction
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.matching import MAX_ANSWERED_SIDES, SideAnswer, TradeBreak
 
 
 class TradeBreakCalls(LedgerBase):
     """The methods of ``Ledger`` for sides and their breaks."""
+
+    @checks_arguments
+    async def firm_trade(self, instruction: str, who: str = "", *, skip: int = 0) -> FirmTrade:
+        """Return a whole trade as a party's firm sees it: its reference, price, charges, quantities and status.
+
+        ``instruction`` is the reference or identifier of a side, a report, a part or an allocation. Without ``who``,
+        the view is its sender's. Amounts are in the smallest units. ``skip`` pages the trade's ``pieces``.
+        """
+        account = await self._resolve_party(who) if who else b""
+        identifier = await self._read_with_names(
+            lambda names: resolve_instruction(self.client, names, instruction, party=account, either_side=True)
+        )
+        return (await self._read_with_retry(partial(self.client.firm_trade, identifier, account, skip=skip))).statement
 
     @checks_arguments
     async def side_answers(self, sides: Iterable[Mapping[str, FieldInput]]) -> list[SideAnswer]:

@@ -19,6 +19,11 @@ export function instructionState(line) {
   return needsSomebody(line) ? mark("warn", t("state.stopped")) : mark("wait", t("state.pending"));
 }
 
+const TRADE_STATES = { settled: "good", failing: "bad", unmatched: "warn", pending: "wait", partly_settled: "wait", open_unknown: "wait" };
+
+/** The status of a whole trade, or of one of its pieces. */
+export const tradeState = (status) => mark(TRADE_STATES[status] ?? "plain", said("state", status));
+
 const ORDER_STATES = { standing: "warn", executed: "good", lifted: "plain", expired: "plain" };
 
 export const orderState = (status) => mark(ORDER_STATES[status] ?? "wait", said("order", status));

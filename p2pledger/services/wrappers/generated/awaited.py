@@ -94,6 +94,7 @@ class WrappedLedger:
     sales = awaited(Ledger.sales)
     find_route = awaited(Ledger.find_route)
     pay_by_route = awaited(Ledger.pay_by_route)
+    firm_trade = awaited(Ledger.firm_trade)
     side_answers = awaited(Ledger.side_answers)
     trade_breaks = awaited(Ledger.trade_breaks)
     accept_break = awaited(Ledger.accept_break)

@@ -94,6 +94,7 @@ class WrappedLedger:
     sales = blocking(Ledger.sales)
     find_route = blocking(Ledger.find_route)
     pay_by_route = blocking(Ledger.pay_by_route)
+    firm_trade = blocking(Ledger.firm_trade)
     side_answers = blocking(Ledger.side_answers)
     trade_breaks = blocking(Ledger.trade_breaks)
     accept_break = blocking(Ledger.accept_break)

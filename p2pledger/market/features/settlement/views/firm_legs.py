@@ -5,10 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, accounts_in
 from p2pledger.market.reading.causes import is_money
+
+
+def price_legs(books: Books, legs: Sequence[LegRow]) -> list[LegRow]:
+    """Return the payments that make up the price of labelled legs, as the buyer pays it."""
+    return [legs[at] for at in Trader(books, legs, NOBODY, None).price(legs)]
 
 
 class Trader:

@@ -13,7 +13,7 @@ The core finds the references of trades that are no pieces (``native/history/mov
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -73,6 +73,28 @@ def firm_references(trade: Found, accounts: Sequence[bytes], firm_of: FirmOf, or
     return [own_trade(trade, account, firm_of, original).own_reference for account in accounts]
 
 
+def side_reference(books: Books, instruction: bytes, accounts: Collection[bytes]) -> str:
+    """Like ``firm_reference`` for a party's accounts, but empty if its firm has no side."""
+    found, firm_of = Found(*principal_of(books, instruction), 0, books), partial(holder_of, books)
+    trades = (own_trade(found, account, firm_of) for account in _accounts_of(found) if account in accounts)
+    return next((each.own_reference for each in trades if each.side), "")
+
+
+def further_reference(books: Books, instruction: bytes, accounts: Collection[bytes], name: str) -> str:
+    """Return a party's ``side_reference``, unless an instruction's name shows it already, as ``S-1/2`` shows S-1."""
+    reference = side_reference(books, instruction, accounts)
+    return "" if f"{name}/".startswith(f"{reference}/") else reference
+
+
+def own_instruction(books: Books, principal: bytes, accounts: Collection[bytes]) -> bytes:
+    """Return the half or the linked side that a party's firm has sent for a principal; else the principal itself."""
+    found, firm_of = Found(principal, require_instruction(books, principal), 0, books), partial(holder_of, books)
+    if not found.row.followers:
+        return principal
+    sides = (_side_in(found, account, firm_of)[0] for account in _accounts_of(found) if account in accounts)
+    return next(filter(None, sides), principal)
+
+
 def own_trade(found: Found, account: bytes, firm_of: FirmOf, original_of: OriginalOf | None = original_of) -> OwnTrade:
     """Follow a principal instruction up to the trade that an account's firm has booked, or else takes part in."""
     lineage = [Stake(found, account)]
@@ -86,8 +108,8 @@ def own_trade(found: Found, account: bytes, firm_of: FirmOf, original_of: Origin
     common = given_reference(found.books, reference_of(found.books, found.row))
     if original and found.row.by != account and not reference_of(original.books, original.row):
         return OwnTrade(lineage, b"", "", "")  # The piece is named after another firm's own reference.
-    own = side and (side.own_reference or given_reference(found.books, side.reference))
-    return OwnTrade(lineage, key, own or common, common)
+    own = (side.own_reference or given_reference(found.books, side.reference)) if side else common
+    return OwnTrade(lineage, key, own, common)
 
 
 def _side_in(trade: Found, account: bytes, firm_of: FirmOf) -> tuple[bytes, InstructionRow | None]:
@@ -114,10 +136,15 @@ def _stake_in_original(original: Found, piece: Stake, firm_of: FirmOf) -> Stake 
 
 def takes_part(trade: Found, account: bytes, firm_of: FirmOf) -> bool:
     """Return whether an account's firm has sent one of a trade's instructions, is named by it, or is in a leg."""
-    row, firm = trade.row, firm_of(account)
-    senders = [row.by, *(require_instruction(trade.books, key).by for key in row.followers)]
-    ends = accounts_in((*legs_of(trade.books, trade.key), *row.added_charges))
-    return any(firm_of(each) == firm for each in (*senders, row.counterparty, *ends) if each)
+    firm = firm_of(account)
+    return any(firm_of(each) == firm for each in _accounts_of(trade))
+
+
+def _accounts_of(trade: Found) -> Iterator[bytes]:
+    row = trade.row
+    yield from filter(None, (row.by, row.counterparty))
+    yield from (require_instruction(trade.books, key).by for key in row.followers)
+    yield from accounts_in((*legs_of(trade.books, trade.key), *row.added_charges))
 
 
 def given_reference(books: Books, reference: str) -> str:

@@ -14,6 +14,7 @@ from p2pledger.market.features.settlement.indexes import MANDATES, PENALTIES, UN
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, require_instruction
 from p2pledger.market.features.settlement.timing.outages import running_days_after
 from p2pledger.market.features.settlement.timing.settings import CategoryRow, FailRulesRow, fail_rules_of
+from p2pledger.market.features.settlement.views.firm_sides import side_reference
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
@@ -74,16 +75,10 @@ def penalty_details(read: Reading, fields: Fields) -> PenaltyDetails:
         row = require_instruction(read.books, key[1:33])
         if not accounts.isdisjoint((penalty.debtor, penalty.creditor, row.by)):
             line = _line(read, key[1:33], row, penalty)
-            lines.append(PenaltyDetail(line, penalty.cause, _own_reference(read, row, accounts)))
+            lines.append(PenaltyDetail(line, penalty.cause, side_reference(read.books, key[1:33], accounts)))
             if len(lines) == PAGE:
                 return PenaltyDetails(listed, tuple(lines), key)
     return PenaltyDetails(listed, tuple(lines), pager.next)
-
-
-def _own_reference(read: Reading, row: InstructionRow, accounts: set[bytes]) -> str:
-    """Return the reference of the side that one of these accounts has sent; empty if there is none."""
-    sides = (row, *filter(None, (read.books.row(InstructionRow, key) for key in row.followers)))
-    return next((side.own_reference or side.reference for side in sides if side.by in accounts), "")
 
 
 def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalty) -> PenaltyLine:

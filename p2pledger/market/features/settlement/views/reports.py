@@ -24,7 +24,6 @@ from p2pledger.market.features.settlement.indexes import (
     open_instructions,
     queued_instructions,
 )
-from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.legs.fees import visible_added_charges, visible_legs
 from p2pledger.market.features.settlement.queue.views import cover_deadline_ms, priority_text, serving_order
 from p2pledger.market.features.settlement.rows import (
@@ -43,6 +42,7 @@ from p2pledger.market.features.settlement.trade.obstacles import OVER_CAP, Obsta
 from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.features.settlement.views.breaks import Breaks, rival_name, rival_warning
 from p2pledger.market.features.settlement.views.deadlines import agreement_deadline_ms
+from p2pledger.market.features.settlement.views.firm_sides import further_reference
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.penalties import buy_in_tasks, debt_tasks, unpriced_tasks
 from p2pledger.market.features.settlement.views.reasons import Standing, moved_text
@@ -94,11 +94,10 @@ class _About(NamedTuple):
     def __str__(self) -> str:
         read, identifier, row, accounts = self
         about = f"instruction {row.name or identifier.hex()[:8]}"
-        if row.by in accounts:
-            return about if row.own_reference in ("", row.name) else f"{about} (your {row.own_reference})"
-        sides = filter(None, (read.books.row(InstructionRow, each) for each in row.followers))
-        own = next((f" (your {x.own_reference})" for x in sides if x.by in accounts and x.own_reference), "")
-        return f"{about} of {read.called(row.by)}{own}"
+        if row.by not in accounts:
+            about += f" of {read.called(row.by)}"
+        own = further_reference(read.books, identifier, accounts, row.name)
+        return f"{about} (your {own})" if own else about
 
 
 def _instruction_tasks(
@@ -353,11 +352,8 @@ def _own_sides(
             continue
         if not is_scheduled(books, item.time_ms, item.kind, item.reference):
             continue  # A closing cycle has taken it, and netting lists the nets.
-        own = row.pair if row.pair and row.counterparty in accounts else item.reference
-        charges = *charges_of(legs_of(books, item.reference)), *row.added_charges
-        if legs := [
-            leg for leg in (*principal_legs(legs_of(books, own)), *charges) if direction(accounts, leg.taker, leg.giver)
-        ]:
+        stated = *legs_of(books, item.reference), *row.added_charges
+        if legs := [leg for leg in stated if direction(accounts, leg.taker, leg.giver)]:
             yield item.reference, foreseen(books, row), legs
 
 

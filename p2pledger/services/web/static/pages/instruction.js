@@ -3,28 +3,33 @@
 import { get, part } from "../api.js";
 import { h } from "../dom.js";
 import { account, block as blockLink, instruction, link, namedAsset, partyLabel, text } from "../links.js";
-import { address } from "../address.js";
+import { address, here } from "../address.js";
 import { block, empty, following, heading, mark, record, table, timeline } from "../parts.js";
-import { instructionState, isOpen, needsSomebody } from "../states.js";
+import { instructionState, isOpen, needsSomebody, tradeState } from "../states.js";
 import { blockSteps, timed } from "../steps.js";
 import { amount, number, said, t, time } from "../words.js";
 
-export default async function ({ id, signal }) {
-  const answer = await get(`instructions/${part(id)}`);
+const OPEN_PIECES = new Set(["pending", "failing"]);
+
+export default async function ({ id, parameters, signal }) {
+  const firm = { account: parameters.get("account") ?? "" };
+  const answer = await get(`instructions/${part(id)}`, firm);
   const { line } = answer.instruction.told;
   return {
     title: t("instruction.title", { reference: nameOf(line) }),
-    body: isOpen(line) ? following(signal, () => get(`instructions/${line.id}`), view, answer) : view(answer),
+    body: isOpen(line) || answer.trade?.pieces.some((each) => OPEN_PIECES.has(each.status)) ? following(signal, () => get(`instructions/${line.id}`, firm), view, answer) : view(answer),
   };
 }
 
 const nameOf = (line) => line.reference || line.id.slice(0, 12);
 
-function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place, charges }) {
+function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place, charges, trade }) {
   const { line } = told;
   const charged = charges ? [...charges.own, ...charges.added] : [];
+  // An instruction that allocations or novated sides have replaced is cancelled, but its trade is not.
+  const standsForTrade = line.processing === "cancelled" && trade && [line.id, told.pair].includes(trade.trade);
   return [
-    heading(t("instruction"), text(nameOf(line)), instructionState(line)),
+    heading(t("instruction"), text(nameOf(line)), standsForTrade ? tradeState(trade.status) : instructionState(line)),
     retired && h("p", { class: "prose" }, t("instruction.retired"), " ", link(address("record", line.id), t("record"))),
     h("div", { class: "sections" },
       needsSomebody(line) && obstacle(told, why, sides, short),
@@ -42,9 +47,46 @@ function view({ instruction: { told, why, sides, short }, forecast, steps: reach
         [t("pair"), told.pair && instruction(told.pair, t("pair.link"))],
         [t("stopped_by"), told.stopped_by.length ? told.stopped_by.map((order) => [link(address("order", order), t("order")), " "]) : null],
       ])),
+      trade && block(t("firm_trade"), firmTrade(trade), { wide: true }),
       block(t("instruction.legs"), legs(told.legs, t("instruction.legs")), { wide: true }),
       charged.length > 0 && block(t("instruction.charges"), legs(charged, t("instruction.charges")), { wide: true }),
       block(t("instruction.participants"), participants(told.participants, sides), { wide: true })),
+  ];
+}
+
+/** The whole trade as one firm sees it, over all its parts, allocations and novated sides. */
+function firmTrade(trade) {
+  const lines = ["deliveries", "price", "charges"].flatMap((kind) => trade[kind].map((line) => ({ ...line, kind })));
+  return [
+    record([
+      [t("firm_trade.for"), [account(trade), trade.counterparty && [" · ", link(here({ account: trade.counterparty }), t("firm_trade.other"))]]],
+      [t("firm_trade.own_reference"), trade.own_reference && text(trade.own_reference)],
+      [t("state"), tradeState(trade.status)],
+    ]),
+    lines.length > 0 && table({
+      caption: t("firm_trade"),
+      rows: lines,
+      columns: [
+        { head: t("firm_trade.line"), cell: (line) => said("firm_trade_kind", line.kind) },
+        { head: t("giver"), cell: (line) => account(line, "giver") },
+        { head: t("taker"), cell: (line) => account(line, "taker") },
+        { head: t("asset"), cell: (line) => namedAsset(line) },
+        { head: t("firm_trade.agreed"), cell: (line) => amount(line.agreed), number: true },
+        { head: t("state.settled"), cell: (line) => (line.settled === null ? "–" : amount(line.settled)), number: true },
+        { head: t("firm_trade.open"), cell: (line) => amount(line.open), number: true },
+      ],
+    }),
+    trade.pieces.some((piece) => piece.kind !== "whole") && table({
+      caption: t("firm_trade.pieces"),
+      rows: trade.pieces,
+      columns: [
+        { head: t("instruction"), cell: (piece) => instruction(piece.id, `${said("firm_trade_kind", piece.kind)} ${piece.number || ""}`.trim()) },
+        { head: t("account"), cell: (piece) => account(piece) },
+        { head: t("trade.quantity"), cell: (piece) => piece.deliveries.map((line) => h("div", {}, amount(line.agreed))), number: true },
+        { head: t("state"), cell: (piece) => tradeState(piece.status) },
+      ],
+    }),
+    trade.piece_count > trade.pieces.length && h("p", { class: "why" }, t("firm_trade.more", { shown: number(trade.pieces.length), count: number(trade.piece_count) })),
   ];
 }
 
@@ -84,7 +126,7 @@ function steps({ line, participants, expires_at }, moments, why) {
       stuck: line.settlement === "failing" && isLocked,
       note: isFinal ? null : line.due_at ? [t("due"), " ", time(line.due_at)] : null,
     })
-    : { name: said("state", line.processing), state: "failed", note: text(why || said("code", line.code)) };
+    : { ...(line.rule.startsWith("replaced by") ? { name: t("state.replaced"), state: "done" } : { name: said("state", line.processing), state: "failed" }), note: text(why || said("code", line.code)) };
   return [
     step("entry", true),
     step("matched", isMatched, { stuck: open && !isMatched && line.code !== "CMIS", note: isMatched ? null : waiting && t("waits_for", { who: waiting }) }),
