@@ -517,6 +517,23 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("switch",),
         )),
+        (10, 1, (
+            ("bytes", 32, 32),
+            ("bytes", 16, 16),
+            ("number", 0, 1),
+            ("bytes or nothing", 32),
+            ("text", 0, 35),
+            ("number", 0, 4294967295),
+            ("number", 0, 4294967295),
+            ("text", 0, 16),
+            ("number", 0, 18446744073709551615),
+            ("number", 1, 2048),
+            ("list", 0, 600, False, ("record", ("bytes", 32, 32), ("bytes", 32, 32), ("bytes", 16, 16), ("number", 0, 18446744073709551615))),
+            ("text", 0, 35),
+            ("bytes or nothing", 32),
+            ("switch",),
+            ("list", 0, 600, False, ("number", 0, 2)),
+        )),
     ),
     51: (  # add_legs
         (1, 0, (
@@ -1507,7 +1524,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("switch",),
         )),
-        (10, 2, (
+        (10, 3, (
             ("bytes", 32, 32),
             ("bytes", 32, 32),
             ("text", 0, 35),
@@ -1518,6 +1535,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("bytes or nothing", 32),
             ("switch",),
+            ("list", 0, 16, False, ("number", 0, 2)),
             ("list", 0, 32, False, ("text", 1, 32)),
             ("bytes or nothing", 32),
         )),

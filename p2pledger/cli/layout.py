@@ -549,6 +549,7 @@ AFTER_REFUSAL: Final = {
         "file again. If it is entered, nothing is left to do. Post a further deal with --separate"
     ),
     "ambiguous_affirmation": "Name your booking with --own-reference. If you have none, reject their instruction",
+    "price_unclear": "End each money leg with ',price' or ',charge'; see 'p2pledger docs charges'",
     "not_matched": "'p2pledger instruction show' shows why. For a side that differs from its trade, name the trade",
     "on_hold": (
         "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --off' releases it"

@@ -53,7 +53,11 @@ from p2pledger.market.features.faults.parties import parties_of
 from p2pledger.market.features.governance import progress
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.features.settlement.matching.rekeying import begin_matching_upgrade, begin_terms_upgrade
+from p2pledger.market.features.settlement.matching.rekeying import (
+    begin_matching_upgrade,
+    begin_price_upgrade,
+    begin_terms_upgrade,
+)
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
@@ -111,9 +115,10 @@ def _run_tasks(branch: core.Branch, block: BlockContext, in_bulk: bool) -> Sched
         upgrade_penalties(books, block)
         books.post(branch)
         books = Books(branch)
-    if begin_terms_upgrade(books, block):
-        books.post(branch)
-        books = Books(branch)
+    for begin_upgrade in (begin_terms_upgrade, begin_price_upgrade):
+        if begin_upgrade(books, block):
+            books.post(branch)
+            books = Books(branch)
     if (stop := current_stop(books)) is not None:
         has_ended = stop.until_ms < block.time_ms
         is_resumed = has_ended and resume_market(books, block, stop)

@@ -43,6 +43,8 @@ class SlowPath(Enum):
     """The trade date is before the duplicate window or a reorganisation."""
     DUE_BEFORE_TRADE_KEYS = auto()
     """A side with a common reference was due before the upgrade that brought trade keys."""
+    FOREIGN_LEG = auto()
+    """An instruction with a counterparty states another party's fee, and the network may be closed."""
     DEFAULTER = auto()
     """The instruction is rejected because it names a defaulter."""
     REPORT_OF_MONEY = auto()

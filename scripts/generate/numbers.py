@@ -76,6 +76,7 @@ from p2pledger.market.features.settlement.rows import (
     MAX_UNMATCHED_DAYS,
     RULES_VERSION,
     Matched,
+    MatchingUpgrade,
     Processing,
     Settlement,
 )
@@ -83,7 +84,7 @@ from p2pledger.market.features.settlement.search.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.search.terms import MAX_COUNTERPARTS, MAX_NEIGHBOURS
 from p2pledger.market.features.settlement.timing.settings import FailRulesRow
 from p2pledger.market.features.settlement.trade.parts import PartialConsent, PieceOf, Pieces
-from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, KeyedInstruction, MatchingUpgrade
+from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, KeyedInstruction
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
@@ -112,7 +113,7 @@ from p2pledger.primitives.market.approvals import MAX_STEPS
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
-from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.instructions import LegLabel, Origin
 from p2pledger.primitives.market.instruments import Nature
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.orders import Power
@@ -378,6 +379,7 @@ def header() -> str:
         ("Channels", entries),
         ("Approval requests", approvals),
         ("Who instructs", {f"ORIGIN_{origin.name}": int(origin) for origin in Origin}),
+        ("The labels of legs", {f"LEG_LABEL_{label.name}": int(label) for label in LegLabel}),
         ("Where an instruction stands", {status.name: int(status) for status in _STATUSES}),
         ("Limits of instructions, the version of their rules, and the kind of rows with days of market claims", limits),
     )

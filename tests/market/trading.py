@@ -14,11 +14,13 @@ from p2pledger.primitives.market.instructions import (
     Affirm,
     Instruct,
     Leg,
+    LegLabel,
     LockInstruction,
     Origin,
     Settle,
 )
 from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.dates import NO_OFFSET
 from tests.market.market_world import BOND, CASH, DAY_MS, START_MS, World, account
 
@@ -70,6 +72,13 @@ def instruct(
         len(legs) if leg_count is None else leg_count,
         tuple(legs),
     )
+
+
+def marked(made: Instruct, *charges: int) -> Instruct:
+    """Mark the legs with these numbers as charges, and all other money as price."""
+    money = [LegLabel.CHARGE if number in charges else LegLabel.PRICE for number in range(len(made.legs))]
+    is_security = [is_valid_isin(each.asset[:12].decode()) for each in made.legs]
+    return replace(made, labels=tuple(LegLabel.DELIVERY if is_security[at] else each for at, each in enumerate(money)))
 
 
 def calendar(

@@ -43,7 +43,8 @@ from p2pledger.market.features.offers.ended import EndedOffer
 from p2pledger.market.features.programs.bulk import records_in
 from p2pledger.market.features.retention.feature import RETENTION
 from p2pledger.market.features.retention.rows import RetiredRoot
-from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction, MatchingUpgrade
+from p2pledger.market.features.settlement.rows import MatchingUpgrade
+from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.market.holdings.packed import Page
 from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.primitives.chain.transactions import SignedTransaction

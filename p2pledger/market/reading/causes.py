@@ -112,17 +112,18 @@ class ExecutedBlock:
         return self.after.row(kind, key) or self.before.row(kind, key)
 
     def _causes_of(
-        self, legs: tuple[Delivery, ...], venue: bytes = b"", charges: tuple[int, ...] = ()
+        self, legs: tuple[Delivery, ...], venue: bytes = b"", charges: tuple[int, ...] | None = None
     ) -> dict[Delivery, LegCauses]:
         """Return the business causes of legs that settle together. ``venue``, if given, instructed them.
 
-        ``charges`` are the numbers of the legs that are labelled so. Without any, the fees are inferred.
+        ``charges`` are the numbers of the legs that are labelled so. If it is None, the fees are inferred.
         """
         party = self.party
         # A venue that trades for its own account pays or receives a price.
         prices = {(party(leg.taker), party(leg.giver)) for leg in legs if not self.is_money(leg.asset)}
-        charged = charges or fee_legs(party, self.is_money, venue, legs)
-        fees = {at for at in charged if charges or (party(legs[at].giver), party(legs[at].taker)) not in prices}
+        if (fees := charges) is None:
+            inferred = fee_legs(party, self.is_money, venue, legs)
+            fees = tuple([at for at in inferred if (party(legs[at].giver), party(legs[at].taker)) not in prices])
         dealt = [leg for at, leg in enumerate(legs) if at not in fees and party(leg.giver) != party(leg.taker)]
         money, securities = ([leg for leg in dealt if self.is_money(leg.asset) is kind] for kind in (True, False))
         payers, payees, sellers, buyers = (

@@ -110,9 +110,14 @@ def wants_closed(books: Books, keeper: bytes) -> bool:
     return claim is not None and claim.value == ENTITLED and not claim.until_ms
 
 
+def may_be_closed(books: Books) -> bool:
+    """Return False if the network has registers, and no claim by which their keepers could have closed it."""
+    return not books.is_empty(Table.CLAIMS) or books.is_empty(Table.REGISTERS)
+
+
 def is_closed(books: Books) -> bool:
     """Return whether the network is closed, so that clients read only the data that they are entitled to."""
-    if books.is_empty(Table.CLAIMS) and not books.is_empty(Table.REGISTERS):
+    if not may_be_closed(books):
         return False
     if not (keepers := keepers_of(books)):
         row = books.row(ParameterRow, KEYS["starts_closed"])

@@ -741,6 +741,13 @@ enum {
     ORIGIN_VENUE = 1,
 };
 
+/* The labels of legs. */
+enum {
+    LEG_LABEL_DELIVERY = 0,
+    LEG_LABEL_PRICE = 1,
+    LEG_LABEL_CHARGE = 2,
+};
+
 /* Where an instruction stands. */
 enum {
     PENDING = 0,

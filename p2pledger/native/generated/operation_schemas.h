@@ -617,7 +617,30 @@ static const struct field FIELDS_50_2[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
     {FIELD_SWITCH, 0, 0, 0},
 };
-static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {FIELDS_50_2, 9, 14, 2}, {nullptr, 0, 0, 0}};
+static const struct field FIELDS_50_3[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_NUMBER, 0, 0, 1},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 1, 2048},
+    {FIELD_LIST, 5, 0, 600},
+        {FIELD_RECORD, 0, 0, 4},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 32, 32},
+            {FIELD_BYTES, 0, 16, 16},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 35},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
+    {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_LIST, 1, 0, 600},
+        {FIELD_NUMBER, 0, 0, 2},
+};
+static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {FIELDS_50_2, 9, 14, 2}, {FIELDS_50_3, 10, 15, 1}, {nullptr, 0, 0, 0}};
 
 /* add_legs */
 static const struct field FIELDS_51_0[] = {
@@ -1852,11 +1875,13 @@ static const struct field FIELDS_135_3[] = {
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
     {FIELD_SWITCH, 0, 0, 0},
+    {FIELD_LIST, 1, 0, 16},
+        {FIELD_NUMBER, 0, 0, 2},
     {FIELD_LIST, 1, 0, 32},
         {FIELD_TEXT, 0, 1, 32},
     {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
-static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {FIELDS_135_2, 9, 10, 2}, {FIELDS_135_3, 10, 12, 2}, {nullptr, 0, 0, 0}};
+static const struct schema SCHEMAS_135[] = {{FIELDS_135_0, 7, 7, 0}, {FIELDS_135_1, 8, 8, 1}, {FIELDS_135_2, 9, 10, 2}, {FIELDS_135_3, 10, 13, 3}, {nullptr, 0, 0, 0}};
 
 /* set_priority */
 static const struct field FIELDS_136_0[] = {

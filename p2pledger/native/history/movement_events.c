@@ -4,6 +4,7 @@
 
 #include "market/conditions.h"
 #include "market/instructions.h"
+#include "market/trade_keys.h"
 
 enum { MAX_LEGS = 16 };
 
@@ -50,13 +51,14 @@ static uint64_t party_bit(struct deal *deal, const struct p2l_state *state, cons
     return UINT64_C(1) << at;
 }
 
-/* ExecutedBlock._causes_of in reading/causes.py. `venue` may be nullptr. 0 if a row cannot be read. */
-static int classify(struct deal *deal, const struct p2l_state *state, const uint8_t *venue)
+/* ExecutedBlock._causes_of in reading/causes.py. `venue` may be nullptr. Unless the legs are known to have labels, or
+ * one is a charge, the fees are inferred. 0 if a row cannot be read. */
+static int classify(struct deal *deal, const struct p2l_state *state, const uint8_t *venue, int has_labels)
 {
     const int count = deal->count;
     uint64_t deliverer[MAX_LEGS], receiver[MAX_LEGS], deliverers = 0, traders = 0, of_venue = 0;
     uint64_t giving[2] = {0}, taking[2] = {0}; /* securities and money, without fees and internal transfers */
-    int pays[MAX_LEGS], has_labels = 0;
+    int pays[MAX_LEGS];
     deal->party_count = 0;
     deal->fees = 0;
     if (venue != nullptr && (of_venue = party_bit(deal, state, venue)) == 0)
@@ -136,7 +138,7 @@ static void add_transfers(struct p2l_events *events, struct p2l_move *moves, siz
             deal.legs[deal.count] = (struct p2l_leg){.deliverer = move->source, .receiver = move->target, .asset = move->asset};
             transfers[deal.count++] = move;
         }
-    if (!classify(&deal, events->after, nullptr))
+    if (!classify(&deal, events->after, nullptr, 0))
         return;
     for (int i = 0; i < deal.count; i++) {
         p2l_move_begin(&event, transfers[i]);
@@ -180,7 +182,8 @@ static int read_terms(struct terms *terms, const struct p2l_events *events)
             (terms->references[i].size > 9 && terms->references[i].data[8] == '/'))
             return 0;
     terms->deal.count = p2l_legs_of(events->after, terms->id, terms->deal.legs, MAX_LEGS);
-    return terms->deal.count > 0 && classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : nullptr);
+    return terms->deal.count > 0 &&
+           classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : nullptr, p2l_has_defined_price(events->after, row));
 }
 
 /* reference_of_side in settlement/rows.py. */

@@ -163,6 +163,28 @@ static int check_leg(struct p2l_dealings *dealings, const struct p2l_leg *leg, u
            (!exists(state, ASSETS, leg->asset) && p2l_decline_leg(&dealings->rule, P2L_REASON_UNKNOWN_ASSET, index));
 }
 
+/* may_be_closed in reading/readers.py. */
+static int may_be_closed(const struct p2l_state *state)
+{
+    return p2l_has_prefix(state, CLAIMS, nullptr, 0) || !p2l_has_prefix(state, REGISTERS, nullptr, 0);
+}
+
+/* _label in entry/legs.py, and write_labels before rules version 10. */
+static int label_legs(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruct *operation,
+                      struct p2l_leg *legs, const uint64_t *kinds)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const int count = (int)operation->there, from_venue = row->origin == ORIGIN_VENUE;
+    if (dealings->rules_version < GATE_DEFINED_PRICE)
+        return dealings->rules_version < GATE_LABELLED_CHARGES ||
+               p2l_charges_infer(state, legs, kinds, count, from_venue ? row->by : operation->venue);
+    if (!p2l_charges_label(state, dealings->conditions, legs, kinds, count, operation->labels))
+        return 0;
+    if (from_venue || row->counterparty == nullptr || (operation->labels.size == 0 && p2l_is_plain_exchange(legs, count)))
+        return 1;
+    return !may_be_closed(state) || !p2l_may_have_foreign_leg(state, dealings->conditions, row->by, legs, kinds, count);
+}
+
 /* Checks and writes the legs, and adds who gives. */
 static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_instruct *operation,
                      struct p2l_leg *legs, uint64_t *kinds)
@@ -179,8 +201,7 @@ static int take_legs(struct p2l_dealings *dealings, struct p2l_instruction *row,
             return 0;
         p2l_digest_add(row->legs_digest, leg);
     }
-    if (dealings->rules_version >= GATE_LABELLED_CHARGES &&
-        !p2l_charges_label(journal->state, legs, kinds, (int)operation->there, from_venue ? row->by : operation->venue))
+    if (!label_legs(dealings, row, operation, legs, kinds))
         return 0;
     for (uint32_t i = 0; i < operation->there; i++)
         if (!p2l_leg_write(journal, row->id, i, &legs[i]))
@@ -220,6 +241,14 @@ static int may_have_venue(const struct p2l_state *state, const struct p2l_leg *l
     return 0;
 }
 
+/* Whether comparison_legs in labels.py may give a stored instruction's legs other labels, under rules version 10. */
+static int may_be_relabelled(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                             int count)
+{
+    return dealings->rules_version >= GATE_DEFINED_PRICE && count > 1 && !p2l_is_plain_exchange(legs, count) &&
+           !p2l_has_defined_price(dealings->journal.state, row);
+}
+
 /* list_by_terms in trade_keys.py, for a party's trade that has just matched. `pair` may be nullptr. */
 static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruction *pair)
 {
@@ -236,7 +265,10 @@ static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_in
         return 0;
     if ((has_key = may_have_venue(state, legs, kinds, count) ? p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count) : 0) <= 0)
         return has_key == 0;
-    return p2l_charges_label(state, legs, kinds, count, nullptr) && p2l_terms_key_make(&terms, &key, state, row, legs, count) &&
+    if (may_be_relabelled(dealings, row, legs, count) ||
+        (dealings->rules_version < GATE_DEFINED_PRICE && !p2l_charges_infer(state, legs, kinds, count, nullptr)))
+        return 0;
+    return p2l_terms_key_make(&terms, &key, state, row, legs, count) &&
            p2l_terms_key_list(&terms, &key, &dealings->journal, P2L_UNREPORTED, row->id);
 }
 
@@ -295,7 +327,8 @@ static int may_be_in_doubt(const struct p2l_dealings *dealings, const struct p2l
     if (!knows_places(dealings) || !is_side(row) || (row->is_otc && row->reference.size > 0))
         return 0;
     has_key = p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count);
-    return has_key < 0 || (has_key && may_have_equal_trade(state, &key, row, legs, count));
+    return has_key < 0 ||
+           (has_key && (may_be_relabelled(dealings, row, legs, count) || may_have_equal_trade(state, &key, row, legs, count)));
 }
 
 /* place_report in venue_reports.py, for a report that no instruction of its firms concerns. */
@@ -730,7 +763,7 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
     memcpy(row.id, operation->id, 32);
     if ((row.venue_size > 0 || row.is_otc) && !is_side(&row))
         return 0;
-    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal, &row, knows_places(dealings))))
+    if (!may_instruct(dealings, &row, operation) || (matches_by_firm(dealings) && !p2l_trade_keys_begin(journal, &row, dealings->rules_version)))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);
     if (calendar == nullptr || !set_day(dealings, calendar, &row))

@@ -24,6 +24,19 @@ static int read_switch(struct p2l_reader *reader, int *on)
     return 1;
 }
 
+/* Each label is a small number, which is encoded as that byte. */
+static int read_labels(struct p2l_reader *reader, struct p2l_span *labels)
+{
+    uint64_t count, label;
+    if (!p2l_read_array(reader, &count))
+        return 0;
+    *labels = (struct p2l_span){reader->data + reader->position, (size_t)count};
+    while (count-- > 0)
+        if (!p2l_read_uint(reader, &label) || label > LEG_LABEL_CHARGE)
+            return 0;
+    return 1;
+}
+
 int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2l_instruct *operation)
 {
     struct p2l_leg leg;
@@ -53,13 +66,14 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
     operation->own_reference = (struct p2l_span){bytes, (size_t)(reader->data + reader->position - bytes)};
     operation->venue = nullptr;
     operation->is_otc = 0;
+    operation->labels = (struct p2l_span){nullptr, 0};
     if (field_count <= 12)
         return 1;
     if (!p2l_read_binary(reader, 0, 32, &bytes))
         return 0;
     if (reader->data + reader->position - bytes == 32)
         operation->venue = bytes;
-    return read_switch(reader, &operation->is_otc);
+    return read_switch(reader, &operation->is_otc) && (field_count <= 14 || read_labels(reader, &operation->labels));
 }
 
 static void copy_in_upper_case(uint8_t *out, struct p2l_span text)

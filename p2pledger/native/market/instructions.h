@@ -24,6 +24,7 @@ struct p2l_instruct {
     struct p2l_span own_reference;
     const uint8_t *venue;      /* nullptr if it names none */
     int is_otc;
+    struct p2l_span labels;    /* a LEG_LABEL_* in each byte; empty if it has none */
     uint8_t id[32];            /* of the instruction that it makes */
 };
 /* Reads the fields behind the operation's code. */
@@ -116,7 +117,7 @@ struct p2l_leg {
     const uint8_t *deliverer, *receiver, *asset;
     uint64_t amount;
     struct p2l_span fields; /* these, as they are written: the first P2L_LEG_SIDES bytes say who gives whom what */
-    int is_charge;          /* 0 in an operation, which has no labels */
+    int is_charge;          /* 0 in an operation, whose labels stand apart */
 };
 int p2l_leg_read(struct p2l_reader *reader, struct p2l_leg *leg);
 /* Reads a row of LEGS. */

@@ -254,40 +254,62 @@ int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct
     return 0;
 }
 
-/* Reads the first fields of a MatchingUpgrade, in either schema. */
-static int read_upgrade(struct p2l_span row, uint64_t *day, uint64_t *time_ms)
+struct upgrade {
+    uint64_t day, height, time_ms, terms_height, price_height;
+};
+
+/* Reads a MatchingUpgrade, in any of its schemas. */
+static int read_upgrade(struct p2l_span row, struct upgrade *upgrade)
 {
     struct p2l_reader reader = p2l_reader_over(row);
-    uint64_t count, version, height;
-    return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && version <= 2 && p2l_read_uint(&reader, day) &&
-           p2l_read_uint(&reader, &height) && p2l_read_uint(&reader, time_ms);
+    uint64_t count, version;
+    *upgrade = (struct upgrade){};
+    return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && version <= 3 &&
+           p2l_read_uint(&reader, &upgrade->day) && p2l_read_uint(&reader, &upgrade->height) &&
+           p2l_read_uint(&reader, &upgrade->time_ms) && (version < 2 || p2l_read_uint(&reader, &upgrade->terms_height)) &&
+           (version < 3 || p2l_read_uint(&reader, &upgrade->price_height));
+}
+
+int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row)
+{
+    struct p2l_span found;
+    struct upgrade upgrade;
+    return p2l_state_width(state, SHARED) == sizeof UPGRADE_KEY && p2l_state_get(state, SHARED, UPGRADE_KEY, &found) &&
+           read_upgrade(found, &upgrade) && upgrade.price_height > 0 && upgrade.price_height <= row->entry.height;
 }
 
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state)
 {
     struct p2l_span row;
-    uint64_t day, time_ms;
+    struct upgrade upgrade;
     if (p2l_trade_key_is_being_rekeyed(key, state))
         return 1;
     if (!p2l_state_get(state, SHARED, UPGRADE_KEY, &row))
         return 0;
-    if (!read_upgrade(row, &day, &time_ms))
+    if (!read_upgrade(row, &upgrade))
         return 1;
-    return key->trade_day < day && p2l_references_may_list(state, key->reference);
+    return key->trade_day < upgrade.day && p2l_references_may_list(state, key->reference);
 }
 
-int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row, int lists_terms)
+/* _mark_start_of_matching in entry/instructing.py. The row gains a height of 1 with each of two rules versions. */
+static int put_first_upgrade(struct p2l_journal *journal, uint64_t rules_version)
 {
-    static const uint8_t EMPTY[5] = {0x94, 1, 0, 0, 0}, WITH_TERMS[6] = {0x95, 2, 0, 0, 0, 1};
-    struct p2l_span upgrade;
-    uint64_t day, time_ms;
+    const int heights = (rules_version >= GATE_PLACE_OF_TRADE) + (rules_version >= GATE_DEFINED_PRICE);
+    const uint8_t row[7] = {(uint8_t)(0x94 + heights), (uint8_t)(1 + heights), 0, 0, 0, 1, 1};
+    return p2l_journal_put(journal, SHARED, UPGRADE_KEY, row, (size_t)(5 + heights));
+}
+
+int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version)
+{
+    struct p2l_span found;
+    struct upgrade upgrade;
     if (p2l_state_width(journal->state, SHARED) != sizeof UPGRADE_KEY)
         return 0;
-    if (!p2l_state_get(journal->state, SHARED, UPGRADE_KEY, &upgrade))
-        return p2l_journal_put(journal, SHARED, UPGRADE_KEY, lists_terms ? WITH_TERMS : EMPTY, lists_terms ? sizeof WITH_TERMS : sizeof EMPTY);
+    if (!p2l_state_get(journal->state, SHARED, UPGRADE_KEY, &found))
+        return put_first_upgrade(journal, rules_version);
     if (row->own_reference_size == 0 || row->reference.size == 0)
         return 1;
-    return read_upgrade(upgrade, &day, &time_ms) && row->settle_day >= time_ms / UINT64_C(86400000);
+    return read_upgrade(found, &upgrade) && row->settle_day >= upgrade.time_ms / UINT64_C(86400000);
 }
 
 int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32])

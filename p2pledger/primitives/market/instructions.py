@@ -38,9 +38,20 @@ class Origin(IntEnum):
     VENUE = 1
 
 
+class LegLabel(IntEnum):
+    """What a leg is: a delivery of securities, the price or a part of it, or a fee, tax, commission or rebate."""
+
+    DELIVERY = 0
+    PRICE = 1
+    CHARGE = 2
+
+
 @dataclass(frozen=True, slots=True)
 class Leg(SchemaRecord):
     """One movement of an instruction."""
+
+    marks: ClassVar[tuple[str, ...]] = tuple([label.name.lower() for label in LegLabel])
+    """The words that may follow a leg in its notation. They become its operation's ``labels``."""
 
     giver: Account
     """The deliverer."""
@@ -139,6 +150,10 @@ class Instruct(Operation):
     """The venue at which a side's trade was made. The side is linked to that venue's report, or waits for it."""
     otc: Annotated[bool, since(9)] = False
     """Declares that a side's trade was made at no venue, even if a venue has reported an equal one."""
+    labels: Annotated[tuple[LegLabel, ...], within(0, _MAX_LEGS_PER_OPERATION), since(10)] = ()
+    """A label for each leg. If omitted, the price is the money between the buyer and the seller, and other payments
+    are charges. Instead of this list, write price or charge after the amount of each money leg.
+    """
 
     @property
     def id(self) -> bytes:
@@ -204,7 +219,7 @@ class CorrectInstruction(Operation):
     article = _SETTLEMENT_ARTICLE
     command = Command("instruction correct", "Correct an unmatched instruction; omitted terms stay.")
     work = Work(6_000, per_byte=3)
-    amends = Amends(key=("instruction",), own=("by", "counterparty", "venue", "otc"))
+    amends = Amends(key=("instruction",), own=("by", "counterparty", "venue", "otc", "labels"))
 
     instruction: Reference
     by: Account
@@ -225,6 +240,8 @@ class CorrectInstruction(Operation):
     """The venue at which the trade was made. Without this and ``otc``, the place of trade stays."""
     otc: Annotated[bool, since(9)] = False
     """Declares that the trade was made at no venue."""
+    labels: Annotated[tuple[LegLabel, ...], within(0, MAX_CORRECTED_LEGS), since(10)] = ()
+    """A label for each leg, as in a new instruction. If they are omitted and the legs stay, the labels stay too."""
     changed_terms: ChangedTerms = ()
     replaced_digest: ReplacedDigest = b""
 

@@ -27,7 +27,7 @@ from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeContract
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import Instruct, Leg, LegLabel, Origin
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
@@ -87,6 +87,9 @@ def omitted_payments(instruction: Instruct) -> set[Leg]:
 
 def private_prices(instruction: Instruct) -> set[Leg]:
     """Return those of the omitted payments that may be prices."""
+    if instruction.labels:
+        marked = zip(instruction.legs, instruction.labels, strict=False)
+        return omitted_payments(instruction) & {leg for leg, label in marked if label is LegLabel.PRICE}
     return _private_payments(instruction) - _possible_fees(instruction)
 
 

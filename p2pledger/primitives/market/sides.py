@@ -7,7 +7,14 @@ from hashlib import sha256
 
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.calendars import CashTolerance
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, normalise_reference, own_reference_salt
+from p2pledger.primitives.market.instructions import (
+    Instruct,
+    Leg,
+    LegLabel,
+    Origin,
+    normalise_reference,
+    own_reference_salt,
+)
 
 
 def build_side(
@@ -26,6 +33,7 @@ def build_side(
     salt: bytes = b"",
     venue: bytes = b"",
     otc: bool = False,
+    labels: Sequence[LegLabel] = (),
 ) -> Instruct:
     """Return the instruction of one booking.
 
@@ -33,13 +41,14 @@ def build_side(
     legs have none or several, since one tolerance cannot serve two currencies.
 
     ``salt`` gives the own reference a narrower scope than its account, such as a FIX session or a day. ``venue`` or
-    ``otc`` states the place of trade, and needs rules version 9.
+    ``otc`` states the place of trade, and needs rules version 9. ``labels`` mark the legs, and need version 10.
     """
     if tolerance is None:
         tolerance = next((each.amount for each in market_tolerances if each.asset == money), 0)
     salt = salt or own_reference_salt(own_reference)
     terms = common_reference, trade_day, settle_day, calendar, tolerance
-    return Instruct(by, salt, Origin.PARTY, counterparty, *terms, len(legs), tuple(legs), own_reference, venue, otc)
+    details = own_reference, venue, otc, tuple(labels)
+    return Instruct(by, salt, Origin.PARTY, counterparty, *terms, len(legs), tuple(legs), *details)
 
 
 def daily_salt(by: bytes, own_reference: str, trade_day: int) -> bytes:

@@ -16,6 +16,7 @@ A list is a list, or a text whose items are separated by commas (records: by sem
 fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alice,bob,...`. Records of days and times
 alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
 has a default may be missing at their end. A name in double quotes stays whole. Lists and tables may be JSON.
+A leg may end with `price` or `charge` (``leg_marks.py``).
 Where a list has to ascend, it is put in order. In an amendment, the item `without X` removes X (``removals.py``).
 A value from Python code or a file may be an integer, bytes, or true and false. An integer whose unit is in doubt is
 refused: an amount of an asset with decimals, a rate, a date, or a time other than 13 digits of milliseconds.

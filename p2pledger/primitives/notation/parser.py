@@ -28,6 +28,7 @@ from p2pledger.primitives.notation.descriptions import (
     is_time_record,
     suggest_closest,
 )
+from p2pledger.primitives.notation.leg_marks import with_marks_as_labels
 from p2pledger.primitives.notation.omissions import require_stated_terms
 from p2pledger.primitives.notation.quoting import quote_names
 from p2pledger.primitives.notation.splitting import split_items, split_record, split_time_record
@@ -129,6 +130,8 @@ def parse_with_kept(
 ) -> Any:
     """Build an operation or a governance change. ``kept`` has parsed values, which replace omitted fields' defaults."""
     form, context = schemas.schema_of(kind), _Context(names, names.echo)
+    if "legs" in fields:
+        fields = with_marks_as_labels(form, fields, names)
     salts = {field.name: salt for field in form if salt and isinstance(field, Salt)}
     values = {**salts, **defaults_of(kind), **kept}
     require_known_fields(tuple(fields), [field.name for field in form])
@@ -177,6 +180,8 @@ def _parse_operation(name: str, fields: Mapping[str, PlainValue], context: _Cont
     try:
         if kind is Stake and isinstance(key := fields.get("key"), str) and (node := context.names.find_node(key)):
             fields = {**fields, "key": node}
+        if "legs" in fields:
+            fields = with_marks_as_labels(kind.form, fields, context.names)
         context.salt = default_salt(fields, salt)
         operation: Operation = parse(fields, context, b"")
         require_stated_terms(operation, fields, context.names.decimals)

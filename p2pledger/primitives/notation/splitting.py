@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import PlainValue, invalid_value_error, is_time_record
@@ -11,6 +12,9 @@ from p2pledger.primitives.notation.values import dates_to_iso_text
 from p2pledger.primitives.schema.fields import Day
 from p2pledger.primitives.schema.schemas import ListOf, Record, Row
 from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
+
+MARK: Final = "label"
+"""The part of a leg that marks it as price or as charge (``leg_marks.py``)."""
 
 
 def split_items(field: ListOf, plain: PlainValue) -> Sequence[PlainValue]:
@@ -30,7 +34,8 @@ def split_items(field: ListOf, plain: PlainValue) -> Sequence[PlainValue]:
 def split_record(field: Record | Row, plain: PlainValue) -> Mapping[str, PlainValue]:
     """Split a record's text or list into its parts by name.
 
-    If its class has ``min_parts``, parts beyond that number may be missing or empty.
+    If its class has ``min_parts``, parts beyond that number may be missing or empty. If it has ``marks``, one of these
+    words may follow its fields, and becomes the part ``label``.
     """
     name, form = field.name, field.form
     least = getattr(field.kind, "min_parts", len(form)) if isinstance(field, Record) else len(form)
@@ -48,6 +53,8 @@ def split_record(field: Record | Row, plain: PlainValue) -> Mapping[str, PlainVa
                     raise InvalidInput(f"field {name} is not valid", why=str(error), code="bad_field") from None
     if isinstance(plain, Mapping):
         return plain
+    if _ends_with_mark(field, plain):
+        return dict(zip([*(part.name for part in form), MARK], plain, strict=True))
     if not isinstance(plain, Sequence) or isinstance(plain, bytes) or not least <= len(plain) <= len(form):
         listed = isinstance(plain, Sequence) and not isinstance(plain, bytes | str)
         shown = ",".join(str(part) for part in plain) if listed else str(plain)
@@ -56,6 +63,12 @@ def split_record(field: Record | Row, plain: PlainValue) -> Mapping[str, PlainVa
         raise InvalidInput(f"{shown[:80]!r} is not a valid {name}", why=why, hint=hint, code="bad_field")
     parts = enumerate(zip(form, plain, strict=False))
     return {part.name: value for at, (part, value) in parts if at < least or value != ""}
+
+
+def _ends_with_mark(field: Record | Row, plain: PlainValue) -> bool:
+    marks = getattr(field.kind, "marks", ()) if isinstance(field, Record) else ()
+    has_further_part = isinstance(plain, list | tuple) and len(plain) == len(field.form) + 1
+    return has_further_part and str(plain[-1]).strip().lower() in marks
 
 
 def split_time_record(field: Record | Row, plain: PlainValue) -> PlainValue:

@@ -41,6 +41,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.key_rings import by_public_key
@@ -51,6 +52,8 @@ from p2pledger.primitives.market.instructions import (
     Affirm,
     Cancel,
     Instruct,
+    Leg,
+    LegLabel,
     SetHold,
     fit_own_reference,
     message_salt,
@@ -511,7 +514,15 @@ class Gateway:
             salt=message_salt(request.tx_id),
             venue=place.venue,
             otc=place.otc,
+            labels=await self._labels(legs),
         )
+
+    async def _labels(self, legs: Sequence[Leg]) -> tuple[LegLabel, ...]:
+        """Mark the settlement amount as the price if it has a cash account of its own, which may be an agent's."""
+        if len({frozenset((leg.giver, leg.taker)) for leg in legs}) == 1 or not is_security(legs[0].asset):
+            return ()
+        has_labels = await self.client.signing_clock.is_in_force(Gate.DEFINED_PRICE)
+        return (LegLabel.DELIVERY, LegLabel.PRICE) if has_labels else ()
 
     async def _place_of_trade(self, request: Request, security: bytes) -> StatedPlace:
         if not (request.place_of_trade and is_security(security)):

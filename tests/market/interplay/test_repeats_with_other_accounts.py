@@ -8,7 +8,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.repeats import entry_salt, with_derived_salt
 from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, founded
-from tests.market.trading import TODAY, instruct, leg
+from tests.market.trading import TODAY, instruct, leg, marked
 
 PAYMENTS = {
     "between the same accounts": ("bob", "bob", "alice"),
@@ -26,7 +26,21 @@ def test_another_price_makes_a_separate_instruction(name):
     for price in 1_000, 1_010:
         legs = leg("alice", buyer, BOND, 10), leg(payer, payee, CASH, price)
         fill = instruct("sse", legs, origin=Origin.VENUE, reference="ORDER-7", settle_day=TODAY + 2)
-        world.do(with_derived_salt(fill), "sse")
+        world.do(with_derived_salt(marked(fill)), "sse")
+
+
+def test_a_fill_that_differs_only_in_a_smaller_part_of_its_marked_price_is_no_repeat():
+    world = founded()
+    world.do(SetVenue(account("csdc"), BOND, account("sse"), True), "csdc")
+
+    def fill(to_lender, *charges):
+        legs = DELIVERY, leg("bob", "alice", CASH, 600), leg("bob", "carol", CASH, to_lender)
+        return with_derived_salt(marked(instruct("sse", legs, origin=Origin.VENUE, reference="ORDER-7"), *charges))
+
+    world.do(fill(400), "sse")
+    world.refuse("identifier_used", fill(400), "sse")
+    world.refuse("terms_differ", fill(410), "sse")
+    world.refuse("identifier_used", fill(410, 2), "sse")
 
 
 DELIVERY = leg("alice", "bob", BOND, 10)

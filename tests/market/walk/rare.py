@@ -271,6 +271,9 @@ _DRAWS: dict[str, Draw] = {
         replace(_trade(room), by=BOB, counterparty=ALICE, legs=tuple(dvp(quantity=3))),
         *_affirmed_side(room),
     ],
+    "reason price_unclear": lambda room: [
+        replace(_trade(room), legs=(dvp()[0], replace(dvp()[1], taker=account("carol"))), leg_count=2)
+    ],
     "operation pair_booking": _kinds(bookings.PairBooking),
     "reason already_booked": lambda room: [*book_trade(room, "alice"), *book_trade(room, "bob")],
     "reason unknown_booking": lambda room: [bookings.PairBooking(bytes(32), ALICE)],

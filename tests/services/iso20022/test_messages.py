@@ -217,6 +217,17 @@ def test_cash_accounts_sub_accounts_and_frozen_units(office: Office, cluster: Cl
     assert office.out("holdings", "CSRC").StmtGnlDtls.ActvtyInd.text == "false"
 
 
+def test_the_amount_is_the_price_even_if_an_agent_receives_it(office: Office, cluster: Cluster) -> None:
+    account = "<CshAcct><Prtry>broker-3</Prtry></CshAcct>"
+    payee = f"<CshPties><Cdtr><Id><AnyBIC>MARKDEFF</AnyBIC></Id>{account}</Cdtr></CshPties>"
+    ledger = cluster.ledger()
+    before = ledger.holdings("broker-3")[CASH]
+    for delivers in (True, False):
+        office.enter("AGENT", "<SttlmAmt>", f"{payee}<SttlmAmt>", delivers=delivers)
+    ledger.market.settle(by="broker-1", instruction="AGENT").check()
+    assert ledger.holdings("broker-3")[CASH] - before == Decimal("5012.50")
+
+
 def test_messages_share_a_signature_and_keep_their_order(office: Office, cluster: Cluster, tmp_path: Path) -> None:
     names = ["SHARED-1", "SHARED-2", "SHARED-3", "SHARED-1", "SHARED-4"]
     edits = {"SHARED-2": ("broker-2", "nobody")}

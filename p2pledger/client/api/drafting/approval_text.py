@@ -12,13 +12,14 @@ from dataclasses import replace
 from decimal import Decimal
 from fractions import Fraction
 from itertools import chain
+from typing import Final
 
 from p2pledger.client.api.drafting.drafts import operation_rows
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.applications import APPLICATION_ACCOUNT, CallApplication
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft, without_stamp
-from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin, legs_digest, terms_digest
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, LegLabel, Origin, legs_digest, terms_digest
 from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
@@ -31,6 +32,8 @@ from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
+
+_LABEL_TEXTS: Final = {LegLabel.DELIVERY: "", LegLabel.PRICE: " as price", LegLabel.CHARGE: " as a charge"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,8 +159,12 @@ class StepDescriber:
         if isinstance(operation, SignDraft | ExecuteDraft):
             return f"sign draft {operation.draft.hex()[:8]}"
         terms = [_leg_text(leg, names) for leg in _legs_of(operation)]
-        terms += self._price_terms(_legs_of(operation), names)
         omitted = {"salt", "legs"} if terms or isinstance(operation, Affirm) else {"salt"}
+        if len(labels := getattr(operation, "labels", ())) == len(terms):
+            terms = [text + _LABEL_TEXTS[label] for text, label in zip(terms, labels, strict=True)]
+            omitted.add("labels")
+        if labels.count(LegLabel.PRICE) <= 1:  # The payment to the seller is not the whole price otherwise.
+            terms += self._price_terms(_legs_of(operation), names)
         if isinstance(operation, CallApplication):
             omitted.add("payments")
         if isinstance(operation, Instruct):

@@ -529,6 +529,7 @@ class Operations[T]:
         counterparty: str | bytes | None = None,
         venue: str | bytes | None = None,
         otc: bool | str | None = None,
+        labels: str | Sequence[str | int] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> T:
         """Restates an unmatched or rejected instruction, and matches it again."""
@@ -921,6 +922,7 @@ class Operations[T]:
         own_reference: _Number | None = None,
         venue: str | bytes | None = None,
         otc: bool | str | None = None,
+        labels: str | Sequence[str | int] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> T:
         """Enters a settlement instruction, with all or the first of its legs."""

@@ -113,6 +113,7 @@ class SideDefaults:
             salt=operation.salt,
             venue=operation.venue,
             otc=operation.otc,
+            labels=operation.labels,
         )
 
     async def read_market(self, client: Queries, assets: Iterable[bytes], calendar: str | None) -> tuple[str, bytes]:
@@ -210,7 +211,8 @@ async def correction_if_rejected(client: Client, side: Instruct) -> CorrectInstr
     if not is_correction:
         return None
     terms = side.reference, side.trade_day, side.settle_day, side.calendar
-    correction = CorrectInstruction(side.id, side.by, *terms, side.legs, side.counterparty, side.venue, side.otc)
+    details = side.counterparty, side.venue, side.otc, side.labels
+    correction = CorrectInstruction(side.id, side.by, *terms, side.legs, *details)
     if len(old.legs) < old.leg_count or not await client.signing_clock.is_in_force(Gate.GUARDED_AMENDMENTS):
         return correction
     return with_guard(correction, corrected_terms(old.reference, old.trade_day, old.settle_day, old.calendar, old.legs))

@@ -17,13 +17,13 @@ from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
+    MatchingUpgrade,
     Settlement,
     Situation,
     legs_of,
     principal_of,
 )
 from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces, is_live
-from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.access import Reading, operations_of, optional
 from p2pledger.market.reading.budget import Pager, page_of
 from p2pledger.market.reading.indexes import Index

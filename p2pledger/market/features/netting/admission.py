@@ -36,8 +36,8 @@ from p2pledger.market.features.netting.defaults import close_out, waiting_trade
 from p2pledger.market.features.netting.guarantees import novate_within_caps, renewed
 from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, PrincipalTrade, has_guarantee
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
-from p2pledger.market.features.settlement.legs.charges import has_split_price
 from p2pledger.market.features.settlement.legs.former_legs import outturn_assets
+from p2pledger.market.features.settlement.legs.inferred_labels import has_split_price
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     LegRow,
@@ -72,7 +72,7 @@ _ORDERED: Final = int(AccountFlag.ORDERED)
 
 def is_nettable(books: Books, block: BlockContext, trade: PrincipalTrade) -> bool:
     """Return whether only missing units could keep an instruction from settling at this time."""
-    if len(trade.legs) > MAX_NETTED_LEGS or has_split_price(books, trade.legs, trade.row.place_of_trade):
+    if len(trade.legs) > MAX_NETTED_LEGS or has_split_price(books, trade.row, trade.legs):
         return False
     try:
         is_guarded = validate_instruction(books, block, trade.row, trade.legs, trade.identifier)

@@ -19,8 +19,9 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import MarketRow, member_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.credit.usage import pass_credit
-from p2pledger.market.features.settlement.legs.charges import charges_of, has_split_price, principal_legs
+from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
+from p2pledger.market.features.settlement.legs.inferred_labels import has_split_price
 from p2pledger.market.features.settlement.lifecycle.ending import close
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
 from p2pledger.market.features.settlement.rows import (
@@ -91,7 +92,7 @@ def has_guarantee(books: Books, market: MarketRow, trade: PrincipalTrade) -> boo
     agreed = agreed_legs(books, trade.identifier, trade.row) or trade.legs
     if len(trade.legs) > MAX_NETTED_LEGS or not is_guaranteed(books, market, agreed):
         return False
-    return not has_split_price(books, agreed, trade.row.place_of_trade)
+    return not has_split_price(books, trade.row, agreed)
 
 
 def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:

@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Matched,
+    MatchingUpgrade,
     Situation,
     leg_key,
     legs_of,
@@ -54,7 +55,6 @@ from p2pledger.market.features.settlement.rows import (
     split_identifiers,
 )
 from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces, link_piece
-from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.reading.indexes import is_complete
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate

@@ -49,7 +49,13 @@ from p2pledger.market.features.settlement.matching.near_matches import AffirmedS
 from p2pledger.market.features.settlement.matching.rekeying import place_again
 from p2pledger.market.features.settlement.queue.rows import QUEUE_ROWS
 from p2pledger.market.features.settlement.queue.serving import serve_queue
-from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, receivers_of
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    LegRow,
+    MatchingUpgrade,
+    receivers_of,
+)
 from p2pledger.market.features.settlement.search.match_index import Search
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.settling.invariants import check_queue
@@ -58,7 +64,7 @@ from p2pledger.market.features.settlement.timing.outages import Outages, Watch
 from p2pledger.market.features.settlement.timing.settings import CategoryRow, FailRulesRow
 from p2pledger.market.features.settlement.trade.obstacles import Obstacle
 from p2pledger.market.features.settlement.trade.parts import Allocator, PartialConsent, Pieces
-from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction, MatchingUpgrade
+from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
 from p2pledger.market.features.settlement.versions import REKEY_INSTRUCTIONS, RULES, search_or_reindex
 from p2pledger.market.features.settlement.views import breaks, reports

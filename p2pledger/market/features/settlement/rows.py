@@ -23,7 +23,7 @@ from functools import lru_cache
 from typing import Annotated, ClassVar, Final, NewType
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.engine.ledger.tables import PartRow, Table, TableRow
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -189,7 +189,7 @@ class LegRow(TableRow):
     asset: bytes
     amount: int
     is_charge: Annotated[bool, since(9)] = False
-    """Whether the leg is a fee, tax, commission or rebate (``charges.py``), and not a principal leg."""
+    """Whether the leg is a fee, tax, commission or rebate (``legs/labels.py``), and not a principal leg."""
 
 
 def leg_key(instruction: bytes, index: int) -> bytes:
@@ -372,7 +372,38 @@ class InstructionRow(TableRow):
         return "OTHR" if is_waiting and not self.is_agreed else self.reason.value
 
 
+@dataclass(frozen=True, slots=True)
+class MatchingUpgrade(PartRow):
+    """Marks the start of matching by firm. All fields are empty if the state had no instructions then.
+
+    Instructions from before ``height`` lack trade keys until a pass has listed them (``rekeying.py``). Meanwhile they
+    are sought for trade dates before ``day``.
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 178
+
+    day: int = 0
+    height: int = 0
+    time_ms: int = 0
+    terms_height: Annotated[int, since(9)] = 0
+    """The height from which instructions are also listed by their terms; 0 before rules version 9."""
+    price_height: Annotated[int, since(10)] = 0
+    """The height from which instructions are labelled by the defined price; 0 before rules version 10."""
+
+
 # Reading and writing --------------------------------------------------------------------------------------------------
+
+
+def price_height(books: Books) -> int:
+    """Return the height from which ``Gate.DEFINED_PRICE`` applies, or 0, for code that has no block."""
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
+    return upgrade.price_height if upgrade else 0
+
+
+def has_defined_price(books: Books, row: InstructionRow) -> bool:
+    """Return whether an instruction has entered under rules version 10 or later, so that its labels are final."""
+    return 0 < price_height(books) <= row.entry.height
 
 
 def split_identifiers(joined: bytes) -> list[bytes]:

@@ -76,9 +76,11 @@ def test_the_core_gathers_and_confirms_trades_with_charges():
 
 
 @pytest.mark.parametrize(("payee", "is_netted"), [("carol", False), ("sse", True)])
-def test_a_split_price_keeps_delivery_versus_payment(payee, is_netted):
+def test_a_split_price_from_version_9_keeps_delivery_versus_payment(payee, is_netted):
     world = house(alice={BOND: 10}, bob={CASH: 300})
+    world.rules_version = 9
     trade = entered(world, *dvp(price=1), leg("bob", payee, CASH, 999))
+    world.rules_version = 10
     run(world)
     assert (is_settled(world, trade), any(world.books.rows(Entry))) == (is_netted, is_netted)
 

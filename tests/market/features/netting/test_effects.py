@@ -48,7 +48,7 @@ from tests.market.features.orders.stops import REGULATORS, stopped
 from tests.market.features.settlement import fails
 from tests.market.interplay.delays import Faults
 from tests.market.market_world import BOND, CASH, SHARE, account
-from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, lock, state
+from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, lock, marked, state
 
 ALICE, BOB, CAROL, DEALER = map(account, ("alice", "bob", "carol", "dealer"))
 
@@ -301,7 +301,7 @@ def test_a_default_keeps_all_prices_from_the_day_before_until_it_has_ended():
 def test_a_payee_in_default_gives_no_credit():
     """Alice only receives Bob's payment, so her default does not close the trade out."""
     world = capped()
-    made = traded([leg("carol", "bob", BOND, 10), leg("bob", "alice", CASH, 1_000)])
+    made = marked(traded([leg("carol", "bob", BOND, 10), leg("bob", "alice", CASH, 1_000)]))
     world.do([made, DeclareDefault(ALICE, NET)], "sse")
     run(world, 0)
     assert (is_settled(world, made.id), first_cycle(world).entered) == (False, 0)

@@ -31,7 +31,7 @@ from tests.market.features.netting.house import (
     traded,
 )
 from tests.market.market_world import BOND, CASH, World, account
-from tests.market.trading import TODAY, at, dvp, leg, matched, state
+from tests.market.trading import TODAY, at, dvp, leg, marked, matched, state
 
 ALICE, BOB, DEALER = map(account, ("alice", "bob", "dealer"))
 
@@ -63,7 +63,7 @@ def test_a_trade_is_novated_only_within_the_cap_of_the_failing_member(path: str,
 def test_novation_makes_no_counterparty_of_a_receiver_that_agreed_to_nothing(receiver: str) -> None:
     """As a counterparty, it would owe the market claims of the trade."""
     world = cleared()
-    entered = traded([leg("alice", receiver, BOND, 2), leg("bob", "alice", CASH, 250)])
+    entered = marked(traded([leg("alice", receiver, BOND, 2), leg("bob", "alice", CASH, 250)]))
     world.do(entered, "sse")
     run(world)
     assert is_novated(world, entered.id) is (receiver == "bob")

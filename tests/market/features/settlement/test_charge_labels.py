@@ -2,8 +2,12 @@
 
 import pytest
 
-from p2pledger.market.features.settlement.legs.charges import has_split_price, label_charges, legs_to_fund
-from p2pledger.market.features.settlement.rows import LegRow
+from p2pledger.market.features.settlement.legs.charges import legs_to_fund
+from p2pledger.market.features.settlement.legs.inferred_labels import has_split_price, infer_labels
+from p2pledger.market.features.settlement.legs.labels import label_legs
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
+from p2pledger.market.rule import Refused
+from p2pledger.primitives.market.instructions import Origin
 from tests.market.features.settlement.further_accounts import further_account
 from tests.market.market_world import BOND, CASH, OTHER_CASH, account, founded, opened
 
@@ -46,8 +50,8 @@ def books():
         pytest.param("alice>bob 7b, bob>alice 700, alice>court 1b", id="securities to a third party"),
     ],
 )
-def test_the_labels_of_a_venues_legs(books, labelled):
-    assert label_charges(books, legs(labelled.replace("*", "")), SSE) == legs(labelled)
+def test_the_labels_that_version_9_infers_for_a_venues_legs(books, labelled):
+    assert infer_labels(books, legs(labelled.replace("*", "")), SSE) == legs(labelled)
 
 
 @pytest.mark.parametrize(
@@ -79,5 +83,19 @@ def test_a_charge_needs_only_what_earlier_proceeds_leave(labelled, needs):
         ("bob>carol 1o*", True),
     ],
 )
-def test_a_buyers_charges_above_the_price_may_be_a_split_price(books, charges, is_split):
-    assert has_split_price(books, legs(f"alice>bob 7b, bob>alice 700, {charges}"), SSE) is is_split
+def test_an_earlier_buyers_charges_above_the_price_may_be_a_split_price(books, charges, is_split):
+    report = InstructionRow(SSE, Origin.VENUE, b"", "T", 1, 1, "", 0, 3, bytes(32))
+    assert has_split_price(books, report, legs(f"alice>bob 7b, bob>alice 700, {charges}")) is is_split
+
+
+@pytest.mark.parametrize(
+    ("charge", "is_clear"),
+    [("alice>court 5o*", True), ("bob>sse 5o*", True), ("bob>court 1o*", False), ("sse>bob 1o*", False)],
+)
+def test_a_charge_in_another_money_than_the_price_needs_a_seller_or_a_venue(books, charge, is_clear):
+    labelled = f"alice>bob 7b, bob>alice 700, {charge}"
+    if is_clear:
+        assert label_legs(books, legs(labelled.replace("*", "")), ()) == legs(labelled)
+    else:
+        with pytest.raises(Refused, match="leg 2"):
+            label_legs(books, legs(labelled.replace("*", "")), ())

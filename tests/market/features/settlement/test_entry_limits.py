@@ -37,7 +37,7 @@ def in_doubt():
     [
         pytest.param(dvp(), 0, BOB, id="one other firm delivers"),
         pytest.param(dvp()[:1], 0, b"", id="no other firm delivers"),
-        pytest.param([*dvp(), leg("carol", "alice", CASH, 1)], 0, b"", id="two other firms deliver"),
+        pytest.param([*dvp(), leg("carol", "dave", CASH, 1)], 0, b"", id="two other firms deliver"),
         pytest.param(dvp(), 1, b"", id="a leg is still to come"),
     ],
 )

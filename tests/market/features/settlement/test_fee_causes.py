@@ -15,7 +15,7 @@ from tests.market import market_world
 from tests.market.features.netting.house import NET, house, join, run, traded
 from tests.market.features.settlement.charging import add_duty
 from tests.market.market_world import BOND, CASH, account
-from tests.market.trading import TODAY, at, dvp, leg, state
+from tests.market.trading import TODAY, at, dvp, leg, marked, state
 
 BUY, SELL, FEE = "trade_purchase", "trade_sale", "fee"
 RICH = {name: {BOND: 100, CASH: 10_000} for name in ("alice", "bob", "dealer", "sse")}
@@ -114,7 +114,7 @@ def test_each_side_sees_the_causes_of_the_trade(statements, name, version):
     legs, sellers, buyers = TRADES[name]
     if version is None:
         world = house(NettingMode.GROSS, **RICH)
-        world.do(entered := traded(legs), "sse")
+        world.do(entered := marked(traded(legs)) if "agent" in name else traded(legs), "sse")
         statements.clear()
         world.do(Settle(entered.id, account("sse")), "sse")
     else:
@@ -129,6 +129,14 @@ def test_each_side_sees_the_causes_of_the_trade(statements, name, version):
     assert (statements.of("alice"), statements.of("bob")) == (sellers, buyers)
     payee = "dealer" if version else "broker" if "agent" in name else "alice"
     assert statements.reserved_for[account("bob"), CASH] == account(payee)
+
+
+def test_a_marked_part_of_the_price_is_no_fee(statements):
+    world = house(NettingMode.GROSS, **RICH)
+    world.do(entered := marked(traded([*dvp(), leg("bob", "broker", CASH, 4)])), "sse")
+    statements.clear()
+    world.do(Settle(entered.id, account("sse")), "sse")
+    assert statements.of("bob") == [(10, BUY), (-1_000, BUY), (-4, BUY)]
 
 
 @pytest.mark.parametrize("version", [4, 5])

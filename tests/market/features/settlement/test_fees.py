@@ -18,7 +18,7 @@ from tests.market.features.parties.customers import BROKER, open_sub, with_custo
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import dvp, instruct, leg, settle
+from tests.market.trading import dvp, instruct, leg, marked, settle
 
 SSE = account("sse")
 LEGS = [*dvp(quantity=10, price=1_000), leg("alice", "sse", CASH, 31), leg("bob", "sse", CASH, 47)]
@@ -88,7 +88,7 @@ def test_the_trade_feed_hides_what_the_other_side_paid_to_a_venue_that_deals():
 def test_a_commission_is_hidden_and_a_price_paid_to_an_agent_is_not():
     world = founded()
     commission = instruct("bob", [*dvp(), leg("bob", "broker", CASH, 9)], "alice")
-    to_agent = instruct("bob", [dvp()[0], leg("bob", "broker", CASH, 1_000)], "alice")
+    to_agent = marked(instruct("bob", [dvp()[0], leg("bob", "broker", CASH, 1_000)], "alice"))
     world.do([commission, to_agent], "bob")
     close(world)
     for each in (commission, to_agent):

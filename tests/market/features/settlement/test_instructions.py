@@ -47,6 +47,7 @@ from tests.market.trading import (
     instruct,
     leg,
     lock,
+    marked,
     matched,
     settle,
     state,
@@ -297,7 +298,7 @@ def test_a_venue_settles_its_own_trades_only() -> None:
 def test_everybody_who_gives_affirms_and_then_it_is_matched() -> None:
     world = founded()
     legs = [leg("alice", "bob", BOND, 1), leg("bob", "carol", CASH, 2), leg("carol", "alice", CASH, 3)]
-    entered = instruct("alice", legs)
+    entered = marked(instruct("alice", legs))
     world.do(entered, "alice")
     assert state(world, entered.id).reason is IsoReason.NMAT
     assert {name: said.affirmed for name, said in participants_of(world.books, entered.id)} == {
@@ -396,7 +397,7 @@ def test_after_it_is_matched_both_are_needed() -> None:
 
 def test_a_third_account_that_gives_has_no_say_in_it() -> None:
     world = founded()
-    entered = instruct("alice", [*dvp(), leg("carol", "alice", CASH, 5)], "bob")
+    entered = marked(instruct("alice", [*dvp(), leg("carol", "alice", CASH, 5)], "bob"))
     world.do([entered, affirm(entered, "bob"), affirm(entered, "carol")], "alice", "bob", "carol")
     rule = world.refuse("not_a_participant", Cancel(entered.id, account("carol")), "carol")
     assert rule == "both parties cancel what is matched"
@@ -406,7 +407,7 @@ def test_a_third_account_that_gives_has_no_say_in_it() -> None:
 
 def test_without_a_counterparty_all_participants_are_needed() -> None:
     world = founded()
-    entered = instruct("alice", [*dvp(), leg("carol", "alice", CASH, 5)])
+    entered = marked(instruct("alice", [*dvp(), leg("carol", "alice", CASH, 5)]))
     world.do([entered, affirm(entered, "bob"), affirm(entered, "carol")], "alice", "bob", "carol")
     for name, ends in (("alice", Processing.ACCEPTED), ("carol", Processing.ACCEPTED), ("bob", Processing.CANCELLED)):
         world.do(Cancel(entered.id, account(name)), name)

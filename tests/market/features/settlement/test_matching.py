@@ -18,7 +18,7 @@ from tests.market.market_world import (
     account,
     founded,
 )
-from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, matched, settle, state, upload
+from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, marked, matched, settle, state, upload
 
 
 def waiting(world: World) -> int:
@@ -51,7 +51,7 @@ def test_two_instructions_about_one_trade_find_each_other() -> None:
 
 DIFFERENCES = {
     "securities": (instruct("bob", [leg("alice", "bob", SHARE, 10), dvp()[1]], "alice"), "DSEC"),
-    "giver of securities": (instruct("bob", [leg("carol", "bob", BOND, 10), dvp()[1]], "alice"), "DSEC"),
+    "giver of securities": (marked(instruct("bob", [leg("carol", "bob", BOND, 10), dvp()[1]], "alice")), "DSEC"),
     "quantities": (instruct("bob", dvp(quantity=11), "alice"), "DQUA"),
     "cash": (instruct("bob", [dvp()[0], leg("bob", "alice", OTHER_CASH, 1_000)], "alice"), "DMON"),
     "no cash at all": (instruct("bob", dvp()[:1], "alice"), "DMON"),
@@ -190,7 +190,7 @@ def test_what_was_said_to_either_instruction_counts_for_both() -> None:
     """A hold, and the affirmation of a third account that gives, are carried to the principal."""
     world = founded()
     legs = [leg("alice", "bob", BOND, 10), leg("bob", "alice", CASH, 900), leg("carol", "alice", CASH, 100)]
-    bought, sold = instruct("bob", legs, "alice"), instruct("alice", legs, "bob")
+    bought, sold = marked(instruct("bob", legs, "alice")), marked(instruct("alice", legs, "bob"))
     world.do(bought, "bob")
     world.do([affirm(bought, "carol"), SetHold(bought.id, account("bob"), True)], "carol", "bob")
     world.do(sold, "alice")
@@ -204,9 +204,9 @@ def test_what_was_said_to_either_instruction_counts_for_both() -> None:
 def test_an_affirmation_of_other_legs_is_not_carried() -> None:
     world = founded()
     legs = [leg("alice", "bob", BOND, 10), leg("bob", "alice", CASH, 900), leg("carol", "alice", CASH, 100)]
-    bought = instruct("bob", legs, "alice", tolerance=1)
+    bought = marked(instruct("bob", legs, "alice", tolerance=1))
     dearer = [*legs[:2], replace(legs[2], amount=101)]
-    sold = instruct("alice", dearer, "bob", tolerance=1)
+    sold = marked(instruct("alice", dearer, "bob", tolerance=1))
     world.do(bought, "bob")
     world.do(affirm(bought, "carol"), "carol")
     world.do(sold, "alice")

@@ -48,7 +48,7 @@ from tests.market.market_world import (
 )
 from tests.market.reading.queries import seen
 from tests.market.small_market import key
-from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock, matched, settle
+from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock, marked, matched, settle
 
 _TOLD = {"NMAT": "OTHR", "NARR": "OTHR"}
 ALICE, BOB, CAROL = (account(name) for name in ("alice", "bob", "carol"))
@@ -110,7 +110,7 @@ def test_what_differs_is_told_with_both_values(world: World, changes: dict[str, 
     world.do(calendar(), "operator")
     mine = instruct("alice", dvp(), "bob", reference="T-1")
     theirs = replace(instruct("bob", dvp(), "alice", reference="T-1"), **changes)  # type: ignore[arg-type]
-    entered(world, mine, replace(theirs, legs=tuple(theirs.legs)))
+    entered(world, mine, marked(replace(theirs, legs=tuple(theirs.legs))))
     told = reasons(world, mine.id)
     assert (told.told.line.code, told.why) == (code, why)
     # The other side reads the same code, and its own value first.

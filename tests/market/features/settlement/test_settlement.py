@@ -62,6 +62,7 @@ from tests.market.trading import (
     instruct,
     leg,
     lock,
+    marked,
     matched,
     salt,
     settle,
@@ -538,7 +539,7 @@ def test_the_rule_that_failed_is_remembered() -> None:
 
 def test_who_has_not_affirmed_keeps_it_failing() -> None:
     world = founded()
-    entered = instruct("alice", [*dvp(), leg("carol", "alice", CASH, 5)], "bob")
+    entered = marked(instruct("alice", [*dvp(), leg("carol", "alice", CASH, 5)], "bob"))
     world.do([entered, affirm(entered, "bob")], "alice", "bob")
     world.wait_until(at(TODAY + 1))
     assert (state(world, entered.id).settlement, state(world, entered.id).reason) == (

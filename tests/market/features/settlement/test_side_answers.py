@@ -77,8 +77,9 @@ def test_only_whole_sides_are_answered():
             ask(world, operation)
 
 
-def test_a_closed_network_answers_only_the_sender_about_its_own_legs():
-    world, fee = with_venue(), Leg(BOB, SSE, CASH, 5)
+@pytest.mark.parametrize("rules_version", [9, 10])
+def test_a_closed_network_answers_only_the_sender_about_its_own_legs(rules_version):
+    world, fee = with_venue(rules_version=rules_version), Leg(BOB, SSE, CASH, 5)
     close(world)
     world.do(venue_trade(fee), "sse")
     side = sale(reference="T")
@@ -86,5 +87,9 @@ def test_a_closed_network_answers_only_the_sender_about_its_own_legs():
     for stranger in ("bob", "carol"):
         with pytest.raises(NoView, match="another party's sides"):
             ask(world, side, reader=stranger)
-    with pytest.raises(NoView, match="between other parties"):  # It would confirm Bob's fee.
-        ask(world, replace(side, legs=(*side.legs, fee), leg_count=3))
+    guess = replace(side, legs=(*side.legs, fee), leg_count=3)  # The answer would confirm Bob's fee.
+    if rules_version == 9:
+        with pytest.raises(NoView, match="between other parties"):
+            ask(world, guess)
+    else:
+        assert [(each.answer, each.reason) for each in ask(world, guess)] == [("refused", "not_permitted")]

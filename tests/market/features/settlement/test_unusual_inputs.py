@@ -22,7 +22,7 @@ from tests.market.features.parties.customers import BROKER, open_sub, with_custo
 from tests.market.features.settlement.schedule import crowd
 from tests.market.features.settlement.sides import ALICE, BOB, SSE, purchase, sale, venue_trade, with_venue
 from tests.market.market_world import BOND, CASH, SHARE, account
-from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
+from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, marked, matched, settle, state
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
 
@@ -252,7 +252,7 @@ def test_a_settlement_of_a_trade_that_states_many_clients(clients, expected, is_
         Leg(subs[1], subs[2], CASH, 1),
         Leg(subs[3], subs[-1] if expected else ALICE, CASH, 1),
     ]
-    made = replace(instruct("alice", legs, "broker"), own_reference="S")
+    made = marked(replace(instruct("alice", legs, "broker"), own_reference="S"))
     world.do([Issue(CASH, subs[1], 1), Issue(CASH, subs[3], 1), made], "icbc", "alice")
     world.do([Affirm(made.id, each, made.digest) for each in (BROKER, subs[1], subs[3])], "broker")
     assert is_surcharged(world, settle(made.id, "alice"), "alice") == expected

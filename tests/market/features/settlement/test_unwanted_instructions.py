@@ -11,7 +11,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.credit_world import ALICE, BOB, CAROL, SSE, sale, two_venues
 from tests.market.features.corporate_actions.servicing import told
 from tests.market.market_world import CASH, account, founded
-from tests.market.trading import TODAY, affirm, dvp, instruct, matched, state
+from tests.market.trading import TODAY, affirm, dvp, instruct, marked, matched, state
 
 
 def tasks(world):
@@ -86,7 +86,10 @@ def test_a_third_party_rejects_a_matched_trade_but_a_side_cannot_by_another_acco
     world.do(
         RegisterAccount(second, BOB, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED), "bob", "second", "csdc"
     )
-    trade = matched(world, [*dvp(), Leg(second, ALICE, CASH, 1), Leg(CAROL, ALICE, CASH, 1)], settle_day=TODAY + 2)
+    legs = [*dvp(), Leg(second, ALICE, CASH, 1), Leg(CAROL, ALICE, CASH, 1)]
+    made = marked(instruct("alice", legs, "bob", settle_day=TODAY + 2))
+    world.do([made, affirm(made, "bob")], "alice", "bob")
+    trade = made.id
     world.refuse("not_a_participant", Cancel(trade, second), "bob", "second")
     world.do(Cancel(trade, CAROL), "carol")
     assert not state(world, trade).is_open

@@ -13,6 +13,14 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.entry.dates import require_before_cut_off, require_timely
 from p2pledger.market.features.settlement.entry.instructing import begin_instruction, validate_terms
 from p2pledger.market.features.settlement.entry.legs import Place, place_accepted, take_legs
+from p2pledger.market.features.settlement.legs.labels import (
+    comparison_legs,
+    has_agents_price,
+    has_charge_between_traders,
+    labels_of,
+    needed_labels,
+    with_labels,
+)
 from p2pledger.market.features.settlement.lifecycle.ending import close
 from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm, take_back_holds
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
@@ -38,7 +46,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import unlist
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Origin
+from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Leg, Origin
 from p2pledger.primitives.reasons import Reason
 
 _NAMING: Final = attrgetter("reference", "venue", "otc")
@@ -50,14 +58,15 @@ class CorrectInstructionRule:
     who may     the instruction's sender, if it may instruct
     signed by   by
     needs       an accepted, unmatched instruction of at most 16 legs that no corporate action has transformed, or from
-                rules version 8 on a rejected side; terms that *instruct* would accept
-    changes     the counterparty, common reference, dates, calendar, legs and place of trade. The identifier, the
-                own reference and the two parties' holds stay; other deliverers must affirm again. The time of entry
-                stays if the other firm, the dates and the legs do
+                rules version 8 on a rejected side; terms that *instruct* would accept; the same legs and labels if
+                a paying agent has a price leg, or if a leg between the traders is to be a charge
+    changes     the counterparty, common reference, dates, calendar, legs, labels and place of trade. The identifier,
+                the own reference and the two parties' holds stay; other deliverers must affirm again. The time of
+                entry stays if the other firm, the dates, the legs and their labels do
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, already_matched,
-                bad_legs, expelled, before_window, unknown_calendar, bad_value_date, late, for each leg: zero_amount,
-                self_trade, unknown_account, unknown_asset, over_limit; for a side: bad_netting, cycle_closed,
-                irrevocable
+                bad_legs, price_unclear, expelled, before_window, unknown_calendar, bad_value_date, late, for each leg:
+                zero_amount, self_trade, unknown_account, unknown_asset, over_limit; for a side: bad_netting,
+                cycle_closed, irrevocable
     """
 
     def __init__(self, place: Place = place_accepted) -> None:
@@ -75,6 +84,9 @@ class CorrectInstructionRule:
         restated = _restate(operation, old.row)
         holders = _holders_after_correction(books, block, old, operation)
         has_same_terms = block.has(Gate.PLACE_OF_TRADE) and _has_same_terms(books, old.row, restated)
+        if block.has(Gate.DEFINED_PRICE):
+            restated, has_same_labels = _with_kept_labels(books, old, restated)
+            has_same_terms &= has_same_labels
         is_changed = not has_same_terms or _NAMING(restated) != _NAMING(old.row)
         was_timely = block.has(Gate.FIRMS_MATCH) and _keeps_trade(old, operation)
 
@@ -88,7 +100,7 @@ class CorrectInstructionRule:
             former_digests=old.row.former_digests or old.row.legs_digest,
             first_trade_day=old.row.first_trade_day or old.row.trade_day,
         )
-        take_legs(books, block, old.id, row, operation.legs, self._place, is_changed=is_changed)
+        take_legs(books, block, old.id, row, operation.legs, self._place, labels=restated.labels, is_changed=is_changed)
         require_before_cut_off(books, block, old.id, restated)
         if not was_timely:
             require_timely(books, block, old.id, restated)
@@ -128,7 +140,31 @@ def _restate(operation: CorrectInstruction, old: InstructionRow) -> Instruct:
         own_reference=old.own_reference,
         venue=place.venue,
         otc=place.otc,
+        labels=operation.labels,
     )
+
+
+def _with_kept_labels(books: Books, old: TradeRecord, restated: Instruct) -> tuple[Instruct, bool]:
+    """Return a correction with the labels that it keeps, and whether it repeats the old legs and labels.
+
+    The digest that others affirm omits the labels. So refuse a correction that could make a charge of a price which
+    they have read, also in two steps.
+    """
+    legs = comparison_legs(books, old.row, old.legs)
+    has_same_legs = restated.legs == tuple([Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs])
+    if has_same_legs and restated.labels in ((), labels_of(books, legs)):
+        return replace(restated, labels=needed_labels(books, legs)), True
+    if has_agents_price(books, legs):
+        raise Refused(Reason.BAD_LEGS, "it has a paying agent: to change its legs, cancel it")
+    if _marks_charge_between_traders(books, restated):
+        raise Refused(Reason.BAD_LEGS, "a correction adds no charge between the traders: cancel it")
+    return restated, False
+
+
+def _marks_charge_between_traders(books: Books, restated: Instruct) -> bool:
+    legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in restated.legs]
+    is_valid = len(restated.labels) == len(legs) and all(books.asset(leg.asset) for leg in legs)
+    return is_valid and has_charge_between_traders(books, with_labels(legs, restated.labels))
 
 
 def _remove(books: Books, block: BlockContext, old: TradeRecord) -> None:

@@ -14,6 +14,7 @@ from p2pledger.market.conditions.retired import horizon_day, require_in_window
 from p2pledger.market.features.settlement.actions.late_sides import first_missed, require_present_units
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
+    MatchingUpgrade,
     TradeId,
     day_refused,
     expiry_ms,
@@ -22,7 +23,6 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
     settlement_day,
 )
-from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate

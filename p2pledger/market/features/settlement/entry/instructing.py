@@ -26,6 +26,7 @@ from p2pledger.market.features.settlement.lifecycle.expiry import with_expiry
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
+    MatchingUpgrade,
     Processing,
     TradeId,
     accounts_in,
@@ -34,7 +35,6 @@ from p2pledger.market.features.settlement.rows import (
     require_open,
 )
 from p2pledger.market.features.settlement.search.repeats import require_equal_prices, require_no_repeat
-from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.features.settlement.unusual import note_entry
 from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.market.slow_paths import SlowPath
@@ -52,14 +52,16 @@ class InstructRule:
     signed by   by
     needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
                 version 5 on and between two parties, one of the last 20 business days; legs between existing accounts;
-                a trade date after the record date of each security's last reorganisation, except for a late side
+                a trade date after the record date of each security's last reorganisation, except for a late side;
+                labels, if a charge might be the price; in a closed network, no fee of others beside a counterparty
     changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
                 matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
                 has defaulted in its market. A side or a venue's report may instead be linked to an existing trade,
                 or conflict with it
     refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
-                bad_value_date, late, bad_legs, for each leg: zero_amount, self_trade, unknown_account, unknown_asset,
-                venue_off, over_limit; for a side: retired, bad_netting, cycle_closed; for a fill: terms_differ
+                bad_value_date, late, bad_legs, price_unclear, for each leg: zero_amount, self_trade, unknown_account,
+                unknown_asset, venue_off, over_limit; for a side: retired, bad_netting, cycle_closed; for a fill:
+                terms_differ
     """
 
     def __init__(self, place: Place = place_accepted) -> None:
@@ -81,7 +83,7 @@ class InstructRule:
         note_private_id(books, block, operation)
         _mark_start_of_matching(books, block)
         row = begin_instruction(books, block, identifier, row)
-        take_legs(books, block, identifier, row, side.legs, self._place)
+        take_legs(books, block, identifier, row, side.legs, self._place, labels=side.labels)
 
         # A late side is allowed if it belongs to a trade, and only matching shows that.
         require_before_cut_off(books, block, identifier, side)
@@ -102,7 +104,8 @@ def _mark_start_of_matching(books: Books, block: BlockContext) -> None:
     if not block.has(Gate.FIRMS_MATCH) or books.row(MatchingUpgrade, MatchingUpgrade.key()) is not None:
         return
     terms_height = 1 if block.has(Gate.PLACE_OF_TRADE) else 0  # All instructions, from block 1 on, are listed by terms.
-    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(terms_height=terms_height))
+    price_height = 1 if block.has(Gate.DEFINED_PRICE) else 0
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(0, 0, 0, terms_height, price_height))
 
 
 def _with_implied_counterparty(books: Books, block: BlockContext, operation: Instruct) -> Instruct:
@@ -176,7 +179,7 @@ class AddLegsRule:
     changes     the legs, the participants; with the last leg the instruction is entered, as under *instruct*
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, instruction_closed, bad_legs, expelled,
                 for each leg: zero_amount, self_trade, unknown_account, unknown_asset, venue_off; with the last one:
-                bad_value_date, late, over_limit
+                price_unclear, bad_value_date, late, over_limit
     """
 
     def __init__(self, place: Place = place_accepted) -> None:

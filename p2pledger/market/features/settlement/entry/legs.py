@@ -14,6 +14,7 @@ from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.conditions.restrictions import require_deliverable
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement.actions.late_sides import may_match_late, require_present_units
+from p2pledger.market.features.settlement.legs.labels import foreign_legs, label_legs
 from p2pledger.market.features.settlement.lifecycle.agreement import match_if_all_agree
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import (
@@ -34,17 +35,19 @@ from p2pledger.market.features.settlement.rows import (
     TradeId,
     leg_key,
     leg_rule,
+    legs_of,
     put_instruction,
     settlement_day,
 )
-from p2pledger.market.features.settlement.search.firms import write_labels
+from p2pledger.market.features.settlement.search.firms import put_labels, write_labels
 from p2pledger.market.features.settlement.timing.closures import moved_on
 from p2pledger.market.features.settlement.trade.trade_keys import subject_of
+from p2pledger.market.reading.readers import is_closed, may_be_closed
 from p2pledger.market.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Leg, Origin, legs_digest
+from p2pledger.primitives.market.instructions import Leg, LegLabel, Origin, legs_digest
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
@@ -61,6 +64,7 @@ def take_legs(
     legs: Sequence[Leg],
     place: Place,
     *,
+    labels: Sequence[LegLabel] = (),
     is_changed: bool = True,
 ) -> None:
     """Append legs to an instruction, and write its row. After its last leg, accept and ``place`` it.
@@ -70,6 +74,8 @@ def take_legs(
     """
     assert row.processing is Processing.PENDING, "an accepted instruction has all of its legs"
     _validate_legs(books, block, row, legs)
+    if labels and not len(labels) == len(legs) == row.leg_count:
+        raise Refused(Reason.BAD_LEGS, "labels need all legs in one operation, and one label for each")
     row = _append_legs(books, identifier, row, legs)
     if row.legs_there < row.leg_count:
         put_instruction(books, identifier, row)
@@ -78,7 +84,9 @@ def take_legs(
     came_in_steps = len(legs) < row.leg_count
     if row.origin is Origin.VENUE and came_in_steps and block.has(Gate.REVOKED_AUTHORITY_ENDS):
         row = without_authority(books, identifier, row, only_revoked=True)
-    if block.has(Gate.LABELLED_CHARGES):
+    if block.has(Gate.DEFINED_PRICE):
+        _label(books, block, identifier, row, labels)
+    elif block.has(Gate.LABELLED_CHARGES):
         write_labels(books, identifier, row)
     if row.venue or row.otc:
         _require_valid_place(books, identifier, row)
@@ -140,6 +148,22 @@ def _append_legs(books: Books, identifier: TradeId, row: InstructionRow, legs: S
         has_agreed = row.origin is Origin.VENUE and has_authorised(books, row.by, deliverer)
         row = with_participant(books, identifier, row, deliverer, affirmed=has_agreed)
     return replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
+
+
+def _label(
+    books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, labels: Sequence[LegLabel]
+) -> None:
+    """Label a complete instruction's legs. In a closed network, refuse one that states another party's fee.
+
+    The refusal comes before anything is compared, so a right and a wrong guess of that fee get the same answer.
+    """
+    stored = legs_of(books, identifier)
+    legs = label_legs(books, stored, labels)
+    put_labels(books, identifier, stored, legs)
+    if row.is_bilateral and may_be_closed(books) and (foreign := foreign_legs(books, row.by, legs)):
+        block.effort.note(SlowPath.FOREIGN_LEG)
+        if is_closed(books):
+            raise Refused(Reason.NOT_PERMITTED, f"leg {foreign[0]}: in a closed network, omit the fees of others")
 
 
 def _as_accepted(books: Books, block: BlockContext, row: InstructionRow) -> InstructionRow:

@@ -1,9 +1,10 @@
 """Fee legs, which a closed network shows only to their two ends and to whoever stated them.
 
-A *fee* is a leg that is labelled as a charge (``charges.py``), or that looks like one: a cash leg to or from the venue
-that made the instruction, or to a party that delivers nothing in it, from a party that also has a leg to another
-deliverer. That covers the trades without labels, and the two prices of a venue that deals. A price paid to the
-seller's agent is no fee.
+A *fee* is a leg that is labelled as a charge (``labels.py``), or a cash leg to or from the venue that made the
+instruction. That covers the two prices of a venue that deals. A price paid to the seller's agent is no fee.
+
+An instruction from before rules version 10 may lack labels. There a leg that looks like a charge is a fee too: cash
+for a party that delivers nothing, from a party that also has a leg to another deliverer.
 """
 
 from __future__ import annotations
@@ -13,8 +14,10 @@ from functools import cache, partial
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, label_charges
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of
+from p2pledger.market.features.settlement.legs.charges import charge_key, charges_of
+from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
+from p2pledger.market.features.settlement.legs.labels import default_labelling, with_labels
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, has_defined_price, legs_of
 from p2pledger.market.reading.causes import fee_legs, is_money
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.frozen_records import replace
@@ -40,8 +43,8 @@ def hidden_legs(scope: Reader, books: Books, row: InstructionRow, legs: Sequence
     ):  # Both halves of a pair have stated all principal legs.
         fees = {at for at, leg in enumerate(legs) if leg.is_charge}
     else:
-        venue = trade.place_of_trade
-        fees = _fees(books, venue, legs, is_complete=len(legs) == row.leg_count)
+        is_complete, is_labelled = len(legs) == row.leg_count, has_defined_price(books, row)
+        fees = _fees(books, trade.place_of_trade, legs, is_complete=is_complete, is_labelled=is_labelled)
     return {at for at in fees if not _may_see(scope, books, row, legs[at])}
 
 
@@ -67,10 +70,10 @@ def _may_see(scope: Reader, books: Books, row: InstructionRow, fee: LegRow, prin
         return True
     if not fee.is_charge:
         return False
-    route = firm_route(books, fee)
+    stated = charge_key(books, fee)
     for key in (principal if row.is_principal else row.pair, *_trade_of(books, row).followers):
         side = books.row(InstructionRow, key) if key else None
-        if side and scope.may_read(side.by) and any(firm_route(books, x) == route for x in legs_of(books, key)):
+        if side and scope.may_read(side.by) and any(charge_key(books, x) == stated for x in legs_of(books, key)):
             return True
     return False
 
@@ -88,13 +91,16 @@ def is_digest_for(books: Books, identifier: TradeId, row: InstructionRow, accoun
     legs = legs_of(books, identifier)
     if digest == _digest_without_fees(books, row, legs, account):
         return True
+    if has_defined_price(books, row):
+        return False
     unlabelled = [replace(leg, is_charge=False) for leg in legs]
     return bool(charges_of(legs)) and digest == _digest_without_fees(books, row, unlabelled, account)
 
 
 def _digest_without_fees(books: Books, row: InstructionRow, legs: Sequence[LegRow], account: bytes) -> bytes:
     party = holder_of(books, account)
-    fees = _fees(books, row.by if row.origin is Origin.VENUE else b"", legs, is_complete=True)
+    venue = row.by if row.origin is Origin.VENUE else b""
+    fees = _fees(books, venue, legs, is_complete=True, is_labelled=has_defined_price(books, row))
     known = (
         Leg(leg.giver, leg.taker, leg.asset, leg.amount)
         for index, leg in enumerate(legs)
@@ -112,16 +118,23 @@ def reveals_fees(scope: Reader, operation: Operation) -> bool:
     if isinstance(operation, Instruct):
         venue = operation.by if operation.origin is Origin.VENUE else b""
         is_complete = len(legs) == operation.leg_count
+    is_labelled = False
     if not isinstance(operation, AddLegs) and all(books.asset(leg.asset) for leg in legs):
-        legs = label_charges(books, legs, venue or operation.venue)
-    fees = (legs[at] for at in _fees(books, venue, legs, is_complete=is_complete))
+        if is_labelled := len(operation.labels) == len(legs):
+            legs = with_labels(legs, operation.labels)
+        else:
+            legs = default_labelling(books, legs) or infer_labels(books, legs, venue or operation.venue)
+    fees = (legs[at] for at in _fees(books, venue, legs, is_complete=is_complete, is_labelled=is_labelled))
     return not all(scope.may_read_any((fee.giver, fee.taker), fee.asset) for fee in fees)
 
 
-def _fees(books: Books, venue: bytes, legs: Sequence[LegRow], *, is_complete: bool) -> set[int]:
+def _fees(books: Books, venue: bytes, legs: Sequence[LegRow], *, is_complete: bool, is_labelled: bool) -> set[int]:
     """Return the numbers of the fee legs. While legs are missing, any cash leg may turn out to be a fee."""
-    is_cash = partial(is_money, books)
+    is_cash, firm = partial(is_money, books), cache(partial(holder_of, books))
+    payments = {index: leg for index, leg in enumerate(legs) if is_cash(leg.asset)}
     if not is_complete:
-        return {index for index, leg in enumerate(legs) if is_cash(leg.asset)}
-    labelled = {index for index, leg in enumerate(legs) if leg.is_charge}
-    return labelled.union(fee_legs(cache(partial(holder_of, books)), is_cash, venue, legs))
+        return set(payments)
+    charges = {index for index, leg in enumerate(legs) if leg.is_charge}
+    if not is_labelled:
+        return charges.union(fee_legs(firm, is_cash, venue, legs))
+    return charges | {at for at, leg in payments.items() if venue and firm(venue) in (firm(leg.giver), firm(leg.taker))}

@@ -4,6 +4,9 @@ account that is registered to a firm.
 A pass places the waiting instructions again, and gives the trades their keys. The pass over all instructions reads
 MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block. An account's pass reads its
 instructions twice: it lists all trades before it is in matching, and places a side.
+
+Rules version 10 begins a pass of its own, over the pages of INSTRUCTIONS. It changes only the instructions whose price
+is another one now, and the sides in conflict. Nothing waits for it.
 """
 
 from __future__ import annotations
@@ -18,25 +21,21 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import Rekeying, rekeying_key
 from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
+from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     IsoReason,
+    MatchingUpgrade,
     Processing,
     TradeId,
+    legs_of,
     require_instruction,
 )
 from p2pledger.market.features.settlement.search.firms import write_labels
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.timing.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.trade.record import record_of
-from p2pledger.market.features.settlement.trade.trade_keys import (
-    SIDE,
-    MatchingUpgrade,
-    find_listing,
-    key_of,
-    list_by_terms,
-    subject_of,
-)
+from p2pledger.market.features.settlement.trade.trade_keys import SIDE, find_listing, key_of, list_by_terms, subject_of
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.market.rule import BlockContext, Refused, WorkMeter
@@ -59,12 +58,15 @@ lazy from p2pledger.market.features.settlement.matching.placing import (
 )
 lazy from p2pledger.market.features.settlement.matching.venue_reports import place_report
 lazy from p2pledger.market.features.settlement.trade.parts import is_live
+lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import move_to_present_terms
 lazy from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
 
 PAGE_ROWS: Final = 128
 _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
 """The refusals that end a report which has only waited for a registration. They would have refused its entry."""
 _ALL: Final = bytes(32)
+_PRICES: Final = (1).to_bytes(32)
+"""The reference of the pass of rules version 10. The pass over ``_ALL`` may still be running beside it."""
 
 
 type Rekey = Callable[[Books, BlockContext, TradeId, InstructionRow, bool], int]
@@ -94,6 +96,16 @@ def begin_terms_upgrade(books: Books, block: BlockContext) -> bool:
     return True
 
 
+def begin_price_upgrade(books: Books, block: BlockContext) -> bool:
+    """Begin the pass of rules version 10, before its first transaction. Return whether it did."""
+    upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) if block.has(Gate.DEFINED_PRICE) else None
+    if upgrade is None or upgrade.price_height:
+        return False
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, price_height=block.height))
+    _continue(books, _PRICES, Rekeying(is_in_matching=True), 0)
+    return True
+
+
 def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) -> None:
     books.put(Rekeying, rekeying_key(books, reference), position)
     schedule(books, time_ms, DueKind.REKEY_INSTRUCTIONS, reference)
@@ -117,6 +129,23 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         for side in sides_with(books, block, key, SIDE):  # They may name only the firm.
             if books.row(InstructionRow, side):
                 offer_trade(books, block, side, identifier)
+    return 1
+
+
+def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> int:
+    """Upgrade an instruction to rules version 10. Return the cost.
+
+    A matched trade keeps its stored labels, so its credit, its nets and its funding stay as they are.
+    """
+    if row.is_unmatched and row.is_bilateral:
+        legs = legs_of(books, identifier)
+        if row.conflict or comparison_legs(books, row, legs) != legs:
+            _place_waiting(books, block, identifier, row)
+            return row.leg_count
+    elif move_to_present_terms(books, block, identifier, row) and (subject := subject_of(books, identifier, row)):
+        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
+            offer_trade(books, block, side, identifier)
+        return row.leg_count
     return 1
 
 
@@ -155,6 +184,8 @@ def _place_waiting(books: Books, block: BlockContext, identifier: TradeId, row: 
     """Place an unmatched instruction again. If that is refused, it waits as before, and the refusal is returned."""
     mark = books.savepoint()
     try:
+        if block.has(Gate.DEFINED_PRICE) and row.conflict and (trade := books.row(InstructionRow, row.conflict)):
+            move_to_present_terms(books, block, TradeId(row.conflict), trade)  # The pass may not have reached it yet.
         if row.origin is Origin.VENUE:
             require_able_to_trade(books, block, identifier, row)
             place_report(books, block, identifier, row)
@@ -172,11 +203,15 @@ def _take_step(books: Books, block: BlockContext, reference: bytes, rekey: Rekey
     position = books.row(Rekeying, rekeying_key(books, reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     before_height = max(upgrade.height, upgrade.terms_height) if reference == _ALL else block.height
+    if reference == _PRICES:
+        before_height = upgrade.price_height
 
     def visit(identifier: bytes, *, only_lists: bool) -> int:
         row = require_instruction(books, identifier)
         if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
             return 1
+        if reference == _PRICES:
+            return _reprice(books, block, TradeId(identifier), row)
         return rekey(books, block, TradeId(identifier), row, only_lists)
 
     if reference == _ALL and position.is_in_matching:
@@ -200,7 +235,7 @@ def _take_step(books: Books, block: BlockContext, reference: bytes, rekey: Rekey
 
 
 def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
-    if account == _ALL:
+    if account in (_ALL, _PRICES):
         keys = (key for key, _ in books.rows(InstructionRow, after=after or None))
     else:
         indexes = PARTICIPATIONS, OPEN_INSTRUCTIONS  # An account that only receives is no participant.

@@ -18,7 +18,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.actions.late_sides import with_missed_transformations
 from p2pledger.market.features.settlement.credit.usage import free_credit, require_room_for_charges, use_commitments
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.legs.charges import label_charges, principal_legs
+from p2pledger.market.features.settlement.legs.charges import principal_legs
+from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.lifecycle.agreement import match_instruction
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
@@ -352,8 +353,8 @@ def _with_affirmations(
     """
     row = require_instruction(books, trade)
     venue = source.row.place_of_trade or row.place_of_trade
-    wanted = label_charges(books, agreed, venue)
-    stated = label_charges(books, source.legs, venue)
+    wanted = comparison_legs(books, row, agreed, venue)
+    stated = comparison_legs(books, source.row, source.legs, venue)
     if not row.is_open:
         return row
     for account, affirmation in list(participants_of(books, source.id)):

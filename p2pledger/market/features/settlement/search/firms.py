@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.limits import LimitRow, limits_over
 from p2pledger.market.conditions.markets import market_of, member_of
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.legs.charges import label_charges
+from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -70,10 +70,14 @@ def legs_by_firm(row: InstructionRow, legs: Sequence[LegRow]) -> Sequence[LegRow
 
 
 def write_labels(books: Books, identifier: TradeId, row: InstructionRow) -> None:
-    """Mark the charges among a complete instruction's legs."""
+    """Label an unmatched instruction by the present firms of its accounts, unless its labels are final."""
     legs = legs_of(books, identifier)
-    for index, leg in enumerate(label_charges(books, legs, row.place_of_trade)):
-        if leg.is_charge != legs[index].is_charge:
+    put_labels(books, identifier, legs, comparison_legs(books, row, legs))
+
+
+def put_labels(books: Books, identifier: TradeId, stored: Sequence[LegRow], labelled: Sequence[LegRow]) -> None:
+    for index, leg in enumerate(labelled):
+        if leg.is_charge != stored[index].is_charge:
             books.put(LegRow, leg_key(identifier, index), leg)
 
 

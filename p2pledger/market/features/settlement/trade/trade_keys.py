@@ -37,14 +37,18 @@ from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
 from p2pledger.market.conditions.parties import KeyedAccount, holder_of, party_of
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
 from p2pledger.market.conditions.venues import venues_of
-from p2pledger.market.features.settlement.legs.charges import label_charges, principal_legs
+from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
+from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
+from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
     Matched,
+    MatchingUpgrade,
     TradeId,
     accounts_in,
+    has_defined_price,
     legs_of,
     require_instruction,
 )
@@ -89,24 +93,6 @@ class KeyedInstruction(PartRow):
     """Whether the side's trade has taken an allocation's place. It takes no second one."""
     booked_with_block: Annotated[int, since(10)] = 0
     """In an allocation's listing by reference, the bits of the firms that have booked its block."""
-
-
-@dataclass(frozen=True, slots=True)
-class MatchingUpgrade(PartRow):
-    """Marks the start of matching by firm. All fields are empty if the state had no instructions then.
-
-    Instructions from before ``height`` lack trade keys until a pass has listed them (``rekeying.py``). Meanwhile they
-    are sought for trade dates before ``day``.
-    """
-
-    table: ClassVar[Table] = Table.SHARED
-    kind: ClassVar[int] = 178
-
-    day: int = 0
-    height: int = 0
-    time_ms: int = 0
-    terms_height: Annotated[int, since(9)] = 0
-    """The height from which instructions are also listed by their terms; 0 before rules version 9."""
 
 
 class TradeKey(NamedTuple):
@@ -158,8 +144,20 @@ class TermsKey(NamedTuple):
 
 
 def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
-    principal = principal_legs(label_charges(books, legs, row.place_of_trade))
-    return figures_of(books, key, row.settle_day, principal, row.tolerance if row.origin is Origin.PARTY else 0)
+    return _terms_of_labelled(books, key, row, comparison_legs(books, row, legs))
+
+
+def former_terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey | None:
+    """Return the terms under which rules version 9 has listed an instruction, if they are not its present ones."""
+    if has_defined_price(books, row):
+        return None
+    former = _terms_of_labelled(books, key, row, infer_labels(books, legs, row.place_of_trade))
+    return None if former == terms_key(books, key, row, legs) else former
+
+
+def _terms_of_labelled(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
+    tolerance = row.tolerance if row.origin is Origin.PARTY else 0
+    return figures_of(books, key, row.settle_day, principal_legs(legs), tolerance)
 
 
 def figures_of(books: Books, key: TradeKey, settle_day: int, principal: Sequence[LegRow], tolerance: int) -> TermsKey:
@@ -402,12 +400,15 @@ def _listings(books: Books, identifier: bytes, row: InstructionRow) -> Iterator[
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key())
     key = subject_of(books, identifier, row) if upgrade and upgrade.terms_height else None
     if key and has_listings(books, key.trade_day):
-        terms = terms_key(books, key, row, agreed_legs(books, identifier, row) or legs_of(books, identifier))
+        legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)
+        terms = terms_key(books, key, row, legs)
         if found := find_by_terms(books, terms, identifier):
             yield found
         elif row.venue and row.matched is Matched.UNMATCHED and row.legs_there == row.leg_count:
             if found := find_by_terms(books, _overflow_of(books, key, terms, identifier, row), identifier):
                 yield found
+        if (former := former_terms_key(books, key, row, legs)) and (found := find_by_terms(books, former, identifier)):
+            yield found
 
 
 def keep_agreed_legs(books: Books, identifier: TradeId, trade: InstructionRow) -> None:

@@ -10,6 +10,7 @@ from p2pledger.market.features.settlement.indexes import REFERENCES_FOR_RULES, r
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
+    MatchingUpgrade,
     TradeId,
     legs_of,
     principal_of,
@@ -17,7 +18,6 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
-    MatchingUpgrade,
     TradeKey,
     add_search_work,
     find_listing,

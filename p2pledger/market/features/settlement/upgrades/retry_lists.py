@@ -12,10 +12,9 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.queue.rows import queued_trade
-from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, MatchingUpgrade, TradeId, legs_of
 from p2pledger.market.features.settlement.timing.settings import fail_rules_of, open_day
 from p2pledger.market.features.settlement.trade.parts import Pieces
-from p2pledger.market.features.settlement.trade.trade_keys import MatchingUpgrade
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate

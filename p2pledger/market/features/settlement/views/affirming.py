@@ -15,8 +15,9 @@ from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES
 from p2pledger.market.features.settlement.legs.fees import visible_legs
-from p2pledger.market.features.settlement.matching.comparing import is_between_firms
-from p2pledger.market.features.settlement.rows import InstructionRow, Matched, Situation, legs_of
+from p2pledger.market.features.settlement.legs.labels import comparison_legs, foreign_legs, needed_labels
+from p2pledger.market.features.settlement.matching.comparing import must_state
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched, Situation, legs_of
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.trade_keys import (
     TradeKey,
@@ -36,6 +37,7 @@ from p2pledger.market.features.settlement.views.own_references import (
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
+from p2pledger.market.reading.readers import is_closed
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, encode
@@ -61,7 +63,7 @@ class _Instruction(NamedTuple):
 class _Terms(NamedTuple):
     counterparty: bytes
     common_reference: str
-    legs: tuple[Leg, ...]
+    legs: tuple[LegRow, ...]
 
 
 def affirmation(read: Reading, fields: Fields) -> Affirmation:
@@ -97,11 +99,13 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
     may_differ = chosen and side and not (side.row.is_side and read.block.has(Gate.FIRMS_MATCH))
     if len(references) > 1 and not may_differ:
         raise NoView("not_affirmable", f"the common references differ: {' and '.join(references)}")
-    terms = terms._replace(common_reference=references[0] if references else "")
+    legs = _without_foreign_fees(read, side.row.by if side else account, terms.legs)
+    terms = terms._replace(common_reference=references[0] if references else "", legs=legs)
     if side:
         operation: Instruct | CorrectInstruction = _correction(read, side, target.row, terms)
     else:
         operation = _new_side(read.books, account, own_reference, target.row, terms)
+    operation = replace(operation, labels=needed_labels(read.books, terms.legs))
     if is_link and read.block.has(Gate.PLACE_OF_TRADE):
         operation = replace(operation, venue=target.row.place_of_trade)
     return Affirmation(encode(operation.values()), signer_of(read.books, operation.by), is_link)
@@ -203,12 +207,13 @@ def _terms_of_trade(read: Reading, target: _Instruction, own: Set[bytes], accoun
         needs = "rules version 8, and a live trade of your firm with a common reference and without your booking"
         raise NoView("not_affirmable", f"no side can be linked to this instruction: that needs {needs}")
     listing = find_listing(books, key, target.id)
-    agreed = (listing and listing[1].legs) or legs_of(books, target.id)
-    legs = [leg for leg in agreed if is_between_firms(books, key, leg) or (with_fees and leg.giver in own)]
+    agreed = comparison_legs(books, target.row, (listing and listing[1].legs) or legs_of(books, target.id))
+    venue = target.row.place_of_trade
+    legs = [leg for leg in agreed if must_state(books, key, account, venue, leg) or (with_fees and leg.giver in own)]
     if with_fees and account not in key.firms and not any(account in (leg.giver, leg.taker) for leg in legs):
         raise NoView("not_affirmable", "the trade settles in another of your accounts")
     other = next(firm for firm in key.firms if firm not in own)
-    return _Terms(other, key.reference, tuple(Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs))
+    return _Terms(other, key.reference, tuple(legs))
 
 
 def _terms_of_side(
@@ -224,10 +229,11 @@ def _terms_of_side(
         raise NoView("not_affirmable", "the instruction waits for its venue's report: enter your side with that venue")
     if row.transformed_ms:
         raise NoView("not_affirmable", "a corporate action has transformed the instruction")
-    needed = [leg for leg in legs_of(books, target.id) if not leg.is_charge or leg.giver in own]
-    visible = visible_legs(read.scope, books, *target)
-    legs = tuple(Leg(x.giver, x.taker, x.asset, x.amount) for x in needed)
-    if any(leg not in visible for leg in needed):
+    stored = legs_of(books, target.id)
+    labelled = comparison_legs(books, row, stored) if read.block.has(Gate.DEFINED_PRICE) else stored
+    needed = {at: leg for at, leg in enumerate(labelled) if not leg.is_charge or leg.giver in own}
+    legs, visible = tuple(needed.values()), visible_legs(read.scope, books, *target)
+    if any(stored[at] not in visible for at in needed):
         raise NoView("not_affirmable", "the instruction has hidden fees, which your side cannot state")
     if read.block.has(Gate.FIRMS_MATCH):
         return _Terms(row.by, row.reference, _with_own_accounts(books, legs, own, account, side))
@@ -238,12 +244,12 @@ def _terms_of_side(
 
 
 def _with_own_accounts(
-    books: Books, legs: Sequence[Leg], own: Set[bytes], account: bytes, side: _Instruction | None
-) -> tuple[Leg, ...]:
+    books: Books, legs: Sequence[LegRow], own: Set[bytes], account: bytes, side: _Instruction | None
+) -> tuple[LegRow, ...]:
     """Replace the firm's accounts by the one that its side has for securities or for money, or else by ``account``."""
     stated = [leg for leg in legs_of(books, side.id) if not {leg.giver, leg.taker} <= own] if side else []
 
-    def choose(named: bytes, leg: Leg) -> bytes:
+    def choose(named: bytes, leg: LegRow) -> bytes:
         if named not in own or {leg.giver, leg.taker} <= own:
             return named
         alike = [each for each in stated if is_money(books, each.asset) == is_money(books, leg.asset)]
@@ -254,14 +260,28 @@ def _with_own_accounts(
             raise NoView("ambiguous", "your side has several accounts for one leg: correct it")
         return next(iter(accounts), side.row.by if side else account)
 
-    return tuple(Leg(choose(leg.giver, leg), choose(leg.taker, leg), leg.asset, leg.amount) for leg in legs)
+    return tuple(replace(leg, giver=choose(leg.giver, leg), taker=choose(leg.taker, leg)) for leg in legs)
+
+
+def _without_foreign_fees(read: Reading, sender: bytes, legs: tuple[LegRow, ...]) -> tuple[LegRow, ...]:
+    """Leave out the charges that a closed network would refuse from this sender, even if the reader may see them."""
+    if not read.block.has(Gate.DEFINED_PRICE) or not is_closed(read.books):
+        return legs
+    foreign = foreign_legs(read.books, sender, legs)
+    return tuple(leg for at, leg in enumerate(legs) if not (leg.is_charge and at in foreign))
+
+
+def _as_stated(legs: Sequence[LegRow]) -> tuple[Leg, ...]:
+    return tuple(Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs)
 
 
 def _correction(read: Reading, side: _Instruction, target: InstructionRow, terms: _Terms) -> CorrectInstruction:
     """Return the correction of a side, which applies only while the side has its present terms."""
     dates = target.trade_day, target.settle_day, target.calendar
     counterparty = b"" if terms.counterparty == side.row.counterparty else terms.counterparty
-    correction = CorrectInstruction(side.id, side.row.by, terms.common_reference, *dates, terms.legs, counterparty)
+    correction = CorrectInstruction(
+        side.id, side.row.by, terms.common_reference, *dates, _as_stated(terms.legs), counterparty
+    )
     row, legs = side.row, visible_legs(read.scope, read.books, *side)
     if not read.block.has(Gate.GUARDED_AMENDMENTS) or len(legs) < row.leg_count:  # A hash would reveal hidden fees.
         return correction
@@ -273,7 +293,7 @@ def _new_side(books: Books, account: bytes, own_reference: str, target: Instruct
     return build_side(
         account,
         terms.counterparty,
-        terms.legs,
+        _as_stated(terms.legs),
         own_reference=own_reference,
         common_reference=terms.common_reference,
         trade_day=target.trade_day,

@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.views.places import place_status
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, operations_of
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.instructions import Instruct, Origin
@@ -114,6 +115,8 @@ def _require_own_side(read: Reading, operation: Operation) -> Instruct:
     signer = books.account(signer_of(books, operation.by))
     if signer is None or all(key != read.reader for key, _ in signer.policy.keys):
         raise read.scope.refusal("the answers to another party's sides")
+    if read.block.has(Gate.DEFINED_PRICE):  # The rule itself refuses the fees of others.
+        return operation
     # The answer says whether a stated charge is the trade's, so it would confirm guesses of other parties' fees.
     firm = holder_of(books, operation.by)
     if any(firm not in (holder_of(books, leg.giver), holder_of(books, leg.taker)) for leg in operation.legs):

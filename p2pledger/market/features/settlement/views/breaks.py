@@ -9,9 +9,10 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.indexes import open_instructions
-from p2pledger.market.features.settlement.legs.charges import charges_of, label_charges, principal_legs
+from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.legs.fees import visible_legs
-from p2pledger.market.features.settlement.matching.comparing import is_between_firms
+from p2pledger.market.features.settlement.legs.labels import comparison_legs
+from p2pledger.market.features.settlement.matching.comparing import must_state
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.matching.near_matches import MAX_COMPARED, affirmed_rivals, rival_group
 from p2pledger.market.features.settlement.rows import (
@@ -115,8 +116,8 @@ class Breaks:
         ):
             return None
         listing = find_listing(books, key, other)
-        agreed = (listing and listing[1].legs) or legs_of(books, other)
-        legs = leg_lines(read, [leg for leg in agreed if is_between_firms(books, key, leg)])
+        agreed = comparison_legs(books, trade, (listing and listing[1].legs) or legs_of(books, other))
+        legs = leg_lines(read, [leg for leg in agreed if must_state(books, key, row.by, trade.place_of_trade, leg)])
         ours = terms_of(read, identifier, row)
         theirs = replace(terms_of(read, other, trade), reference=key.reference, legs=legs, leg_count=len(legs))
         differences = [
@@ -142,7 +143,8 @@ class Breaks:
         books, name = self._read.books, self._read.owner_text
         legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in terms.legs]
         if self._read.block.has(Gate.LABELLED_CHARGES):
-            legs = label_charges(books, legs, require_instruction(books, terms.id).place_of_trade)
+            labelled = comparison_legs(books, require_instruction(books, terms.id), legs_of(books, terms.id))
+            legs = [charge if (charge := replace(leg, is_charge=True)) in labelled else leg for leg in legs]
         if field == "accounts":  # A sub-account goes by its broker's name.
             return "; ".join(f"{x.giver.hex()[:16]} to {x.taker.hex()[:16]}" for x in principal_legs(legs))
         if field == "charges":

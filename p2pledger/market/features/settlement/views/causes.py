@@ -8,7 +8,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.rows import InstructionRow, legs_of, reference_of_side
+from p2pledger.market.features.settlement.rows import InstructionRow, has_defined_price, legs_of, reference_of_side
 from p2pledger.market.features.settlement.views.firm_sides import given_reference
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import Delivery, ExecutedBlock, Explanation, LegCauses, action_text, delivery_of
@@ -88,7 +88,8 @@ def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Del
     stored = legs_of(block.after, identifier)
     legs = tuple([Delivery(leg.giver, leg.taker, leg.asset) for leg in stored])
     charges = tuple([at for at, leg in enumerate(stored) if leg.is_charge])
-    own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"", charges)
+    has_labels = bool(charges) or has_defined_price(block.after, row)
+    own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"", charges if has_labels else None)
     original = block.notes.get(identifier) or (block.original(identifier) if row.counterparty else None)
     if original is None or row.transformed_ms:
         return [(leg, own[leg]) for leg in legs]

@@ -19,8 +19,9 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.legs.charges import charges_of, label_charges
+from p2pledger.market.features.settlement.legs.charges import charges_of
 from p2pledger.market.features.settlement.legs.fees import hidden_legs, visible_added_charges
+from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -29,6 +30,7 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
     Situation,
     accounts_in,
+    has_defined_price,
     legs_of,
     participants_of,
     principal_of,
@@ -141,7 +143,9 @@ def _status_before_matching(row: InstructionRow) -> str:
 
 def _labelled(found: Found, legs: Sequence[LegRow]) -> list[LegRow]:
     """Return legs with their labels. A trade that was matched before rules version 9 has none stored."""
-    return list(legs) if charges_of(legs) else label_charges(found.books, legs, found.row.place_of_trade)
+    if charges_of(legs) or has_defined_price(found.books, found.row):
+        return list(legs)
+    return infer_labels(found.books, legs, found.row.place_of_trade)
 
 
 def _amounts_of(done: Fulfilment) -> list[_Amounts]:

@@ -101,6 +101,7 @@ export class Description {
       const { name, schema, fields, terms, problem } = operation;
       const omitted = { transfer: ["source", "target", "asset", "amount"], post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
       if (name === "cast_ballot" && !fields.votes.length) omitted.push("votes");
+      if (!fields.labels?.length) omitted.push("labels");
       const call = name === "call_application" ? argumentsText(fields.arguments, (id) => this.accounts.get(id)?.account_name ?? id) : null;
       if (call !== null) omitted.push("method", "arguments");
       const isCorrection = name === "correct_instruction";
@@ -125,7 +126,7 @@ export class Description {
     const fields = operations.find((each) => each.name === "instruct")?.fields;
     const belongs = (each) => each.fields === fields || ["post_draft", "sign_draft"].includes(each.name) || (each.name === "affirm" && each.terms === fields);
     const isPlain = fields && operations.every((each) => belongs(each) && !each.problem && !each.fields.separate) && BigInt(fields.legs.length) === fields.leg_count;
-    const legs = isPlain && splitLegs(fields.legs, this.assets);
+    const legs = isPlain && !fields.labels?.length && splitLegs(fields.legs, this.assets);
     return legs ? { ...fields, ...legs, isDraft: operations.some((each) => each.name === "post_draft") } : null;
   }
 

@@ -1,0 +1,145 @@
+"""Business from rules version 9 completes under the defined price (docs/operating/upgrading.md)."""
+
+import pytest
+
+from p2pledger.market.conditions.parties import Rekeying
+from p2pledger.market.features.settlement.matching import rekeying
+from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
+from p2pledger.primitives.market.fails import AllowPartial
+from p2pledger.primitives.market.instructions import Affirm, Cancel
+from tests.market.days.market import ACCOUNTS
+from tests.market.features.settlement.priced import (
+    SSE,
+    charge_numbers,
+    corrected,
+    founded,
+    report,
+    send,
+    settled,
+    side,
+    status,
+)
+from tests.market.trading import state
+
+SALE = "a>b 7 shares, b>a 700"
+CROSS = "a/1>a/2 7 shares, a/2>a/1 700"
+BILLED = f"{SALE}, c>sse 3"
+"""Version 9 counts the clearing firm's fee as price."""
+
+
+def upgrade(world):
+    world.rules_version = 10
+    world.pass_days(0.001)
+    world.block()
+    world.pass_days(0.001)
+    assert not any(world.books.rows(Rekeying))
+
+
+@pytest.mark.parametrize("sides_before", [0, 1, 2])
+def test_sides_link_to_an_earlier_report_with_a_third_firms_fee(sides_before):
+    world, sides = founded(9), [side("a", "b", f"{SALE}, a>agent 9", venue=SSE), side("b", "a", SALE, venue=SSE)]
+    send(world, made := report(BILLED), *sides[:sides_before])
+    upgrade(world)
+    send(world, *sides[sides_before:])
+    assert ([status(world, each) for each in sides], charge_numbers(world, made)) == (["linked"] * 2, [])
+    assert settled(world) == {"a shares": -7, "b shares": 7, "a": 691, "b": -700, "c": -3, "sse": 3, "agent": 9}
+
+
+@pytest.mark.parametrize("stated", [SALE, BILLED])
+@pytest.mark.parametrize("sides_before", [0, 1])
+def test_sides_without_a_place_do_not_settle_it_again(stated, sides_before):
+    world, sides = founded(9), [side("a", "b", stated), side("b", "a", stated)]
+    send(world, report(BILLED), *sides[:sides_before])
+    upgrade(world)
+    send(world, *sides[sides_before:])
+    assert settled(world)["b shares"] == 7
+
+
+@pytest.mark.parametrize("reference", ["T", "U", "V", "W"])  # The identifiers decide the order of the pass.
+def test_two_sides_stay_in_doubt_whichever_the_pass_reaches_first(reference):
+    world, sides = founded(9), [side("a", "b", BILLED), side("b", "a", BILLED)]
+    send(world, report(BILLED, reference), *sides)
+    upgrade(world)
+    assert [status(world, each) for each in sides] == ["conflicting"] * 2
+
+
+@pytest.mark.parametrize("reference", ["T", ""])
+def test_a_trade_is_moved_after_a_part_has_settled(reference):
+    world, legs = founded(9), "a>b 4000 shares, b>a 8000"
+    world.do([AllowPartial(ACCOUNTS[name], True) for name in "abc"], "a", "b", "c")
+    send(world, report(f"{legs}, c>sse 40", reference))
+    assert settled(world)["b shares"] == 1_000
+    upgrade(world)
+    send(world, bought := side("b", "a", legs, venue=SSE))
+    assert status(world, bought) == "linked"
+
+
+def test_a_report_is_in_doubt_about_an_earlier_pair_with_such_a_fee():
+    world = founded(9)
+    send(world, sold := side("a", "b", BILLED), side("b", "a", BILLED))
+    upgrade(world)
+    send(world, made := report(SALE))
+    assert state(world, made.id).conflict == sold.id
+
+
+def test_a_waiting_side_gets_the_present_labels():
+    world = founded(9)
+    send(world, sold := side("a/1", "a/2", f"{CROSS}, a>tax 3"))
+    assert charge_numbers(world, sold) == []
+    upgrade(world)
+    assert charge_numbers(world, sold) == [2]
+    send(world, side("a/2", "a/1", f"{CROSS}, a>tax 3"))
+    assert settled(world)["tax"] == 3
+
+
+def test_a_waiting_side_with_a_paying_agent_matches_a_marked_one():
+    world = founded(9)
+    send(world, side("a", "b", "a>b 7 shares, b>agent 700"))
+    upgrade(world)
+    send(world, side("b", "a", "a>b 7 shares, b>agent 700 price"))
+    assert settled(world) == {"a shares": -7, "b shares": 7, "b": -700, "agent": 700}
+
+
+def test_an_earlier_side_is_affirmed_with_the_digest_that_was_read_before():
+    world = founded(9)
+    send(world, sold := side("a", "b", f"{SALE}, a>tax 3"))
+    upgrade(world)
+    world.do(Affirm(sold.id, ACCOUNTS["b"], sold.digest), "b")
+    assert settled(world)["tax"] == 3
+
+
+def test_an_earlier_side_keeps_the_marks_of_its_correction():
+    world, marked = founded(9), "a>b 7 shares, b>a 600 price, b>agent 400 price"
+    send(world, bought := side("b", "a", marked.replace(" price", ""), "T"))
+    upgrade(world)
+    send(world, corrected(bought, marked), report(marked))
+    assert (status(world, bought), charge_numbers(world, bought)) == ("linked", [])
+
+
+def test_a_side_that_version_9_has_left_in_conflict_is_linked():
+    world = founded(9)
+    send(world, report(CROSS), side("a/1", "a/2", f"{CROSS}, a/1>a 5", "T"))
+    send(world, bought := side("a/2", "a/1", f"{CROSS}, a/2>a 6", "T"))
+    assert status(world, bought) == "conflicting"
+    upgrade(world)
+    assert (status(world, bought), settled(world)["a"]) == ("linked", 11)
+
+
+@pytest.mark.parametrize("is_both_earlier", [False, True])
+def test_an_earlier_split_price_still_settles_gross(is_both_earlier):
+    world, legs = founded(9), "a>b 7 shares, b>a 100, b>agent 99999999999"
+    send(world, side("b", "a", legs, calendar="NET"), *[side("a", "b", legs, calendar="NET")] * is_both_earlier)
+    upgrade(world)
+    if not is_both_earlier:
+        send(world, sold := side("a", "b", legs.replace("100,", "100 price,") + " charge", calendar="NET"))
+        assert status(world, sold) == "matched"
+    assert settled(world) == {}
+
+
+def test_a_trade_that_is_cancelled_before_the_pass_leaves_no_listing(monkeypatch):
+    world = founded(9)
+    send(world, made := report(BILLED))
+    monkeypatch.setattr(rekeying, "_next_page", lambda books, account, after: [])
+    upgrade(world)
+    world.do([Cancel(made.id, ACCOUNTS[name]) for name in ("a", "b", "c", "sse")], "a", "b", "c", "sse")
+    assert not any(world.books.rows(KeyedInstruction))
