@@ -24,6 +24,13 @@ def market(rules_version=NEWEST_RULES):
     return world
 
 
+def upgrade(world):
+    """Begin the newest rules, and let their pass over the instructions end."""
+    world.rules_version = NEWEST_RULES
+    world.block()
+    world.pass_days(0.001)
+
+
 def legs_of_sale(seller="a", buyer="b", units=6, cash=None):
     seller, buyer = ACCOUNTS[seller], ACCOUNTS[buyer]
     return Leg(seller, buyer, SHARE, units), Leg(buyer, seller, CASH, cash or units * PRICE)

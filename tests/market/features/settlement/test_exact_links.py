@@ -25,6 +25,7 @@ from tests.market.features.settlement.fills import (
     send,
     send_together,
     side,
+    upgrade,
 )
 from tests.market.features.settlement.further_accounts import further_account
 from tests.market.features.settlement.sides import correction, sentences, tasks
@@ -237,3 +238,20 @@ def test_the_allocations_that_one_link_changes_are_limited(limit, verdict, monke
     world, (block, (sold, _), shares) = market(), block_messages(AT_SSE)
     send(world, block, shares, allocation(piece(block, 1), "b/1", [("b/1", 5), ("b/2", 1)]))
     assert world.judged(sold, "a")[0] == verdict
+
+
+def test_the_upgrade_passes_earlier_bookings_to_allocations():
+    world, (block, (sold, _), shares) = market(9), block_messages(AT_SSE)
+    send(world, block, sold, shares)
+    upgrade(world)
+    send(world, second := side("a", "S"), purchased := side("b", "P", buyer="b/1"))
+    assert (relation(world, second), relation(world, purchased)) == ("waiting", piece(block, 1))
+
+
+def test_the_upgrade_links_a_side_that_equal_fills_had_hidden():
+    world, others = market(9), [report(f"F{number}") for number in range(MAX_CANDIDATES)]
+    fill, sold = after_all(lambda name: report(name, seller="a/1"), others), side("a", "S", seller="a/1")
+    send_together(world, [*others, fill, sold])
+    assert relation(world, sold) == "waiting"
+    upgrade(world)
+    assert relation(world, sold) == fill.id

@@ -22,7 +22,9 @@ from tests.market.features.settlement.fills import (
     send,
     send_together,
     side,
+    upgrade,
 )
+from tests.market.features.settlement.further_accounts import register
 from tests.market.market_world import CASH, SHARE
 from tests.market.trading import TODAY, state
 
@@ -109,6 +111,33 @@ def test_a_report_that_the_firms_took_for_their_trade_leaves_no_row_when_that_is
     world, first = market(), report()
     send(world, *sides({}), first, cancellation(first, "a"), cancellation(first, "b"), *map(cancellation, sides({})))
     assert not list(world.books.rows(KeyedInstruction))
+
+
+@pytest.mark.parametrize("settled", [0, 2])
+def test_the_upgrade_lists_a_report_that_both_firms_had_booked(settled):
+    world, first = market(9), report()
+    part = [AllowPartial(A, True), AllowPartial(B, True), SettlePart(first.id, A, SHARE, settled)]
+    send(world, first, *sides(), *[part] * bool(settled))
+    upgrade(world)
+    send(world, again := report(), other := report(units=4))
+    assert (state(world, again.id).rule, relation(world, other)) == (ALREADY_REPORTED, "matched")
+
+
+def test_a_registration_keeps_a_booked_report_under_its_new_key():
+    world = market()
+    buyer = world.open("b", "desk")
+
+    def for_desk(made):
+        delivery, payment = made.legs
+        return replace(made, legs=(replace(delivery, taker=buyer), replace(payment, giver=buyer)))
+
+    first, sold = for_desk(report()), for_desk(replace(side("a", "S"), counterparty=buyer))
+    send(world, first, sold)
+    world.do(for_desk(replace(side("b", "P"), by=buyer)), "b", "desk")
+    register(world, "desk", buyer, "b")
+    world.pass_days(0.001)
+    send(world, again := for_desk(report()))
+    assert state(world, again.id).rule == ALREADY_REPORTED
 
 
 @pytest.mark.parametrize(("venue", "rule", "expected"), [("sse", REPEATS_TRADE, 6), ("szse", "", 15)])

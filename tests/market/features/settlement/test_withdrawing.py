@@ -33,6 +33,7 @@ from tests.market.features.settlement.fills import (
     send,
     send_together,
     side,
+    upgrade,
 )
 from tests.market.features.settlement.sides import correction
 from tests.market.market_world import CASH
@@ -115,9 +116,10 @@ def test_a_hold_of_two_sides_ends_with_the_second(order):
 
 
 def test_a_conflict_from_before_the_upgrade_is_withdrawn_with_its_hold():
-    world, wrong = market(9), wrong_side()
-    send(world, held(wrong), report())
-    world.rules_version = 10
+    world, wrong, trade = market(9), wrong_side(), report()
+    send(world, held(wrong), trade)
+    upgrade(world)
+    assert state(world, trade.id).holds == 1
     send(world, cancellation(wrong))
     assert bought(world) == 6
 
@@ -247,6 +249,8 @@ def test_a_kept_report_still_lacks_its_affirmation():
     [
         (False, ("a", "b"), "sse", "ok", 0),
         (False, ("a", "sse"), "b", "ok", 0),
+        (False, ("a", "c"), "c", "ok", 1),
+        (False, ("a",), "c", "not_a_participant", 1),
         (False, ("a",), "szse", "not_a_participant", 1),
         (True, ("a", "sse"), "b", "ok", 0),
         (True, ("a", "sse"), "sse", "ok", 1),

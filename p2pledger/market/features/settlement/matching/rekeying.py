@@ -5,8 +5,9 @@ A pass places the waiting instructions again, and gives the trades their keys. T
 MATCHING first, ahead of other tasks, and then a page of INSTRUCTIONS in each block. An account's pass reads its
 instructions twice: it lists all trades before it is in matching, and places a side.
 
-Rules version 10 begins a pass of its own, over the pages of INSTRUCTIONS. It changes only the instructions whose price
-is another one now, and the sides in conflict. Nothing waits for it.
+Rules version 10 begins a pass of its own, over the pages of INSTRUCTIONS. It changes the instructions whose price is
+another one now, the sides that version 9 may have left unlinked, and the listings of reports and allocations. Nothing
+waits for it.
 """
 
 from __future__ import annotations
@@ -35,7 +36,14 @@ from p2pledger.market.features.settlement.search.firms import write_labels
 from p2pledger.market.features.settlement.search.terms import Statement
 from p2pledger.market.features.settlement.timing.outages import has_unwatched_rules
 from p2pledger.market.features.settlement.trade.record import record_of
-from p2pledger.market.features.settlement.trade.trade_keys import SIDE, find_listing, key_of, list_by_terms, subject_of
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    SIDE,
+    find_listing,
+    key_of,
+    list_by_terms,
+    list_report,
+    subject_of,
+)
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.market.rule import BlockContext, Refused, WorkMeter
@@ -48,6 +56,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 lazy from p2pledger.market.features.settlement.lifecycle.ending import terminate
 lazy from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+lazy from p2pledger.market.features.settlement.matching.block_bookings import pass_bookings
 lazy from p2pledger.market.features.settlement.matching.decision import sides_awaiting
 lazy from p2pledger.market.features.settlement.matching.linking import sides_with
 lazy from p2pledger.market.features.settlement.matching.placing import (
@@ -57,7 +66,7 @@ lazy from p2pledger.market.features.settlement.matching.placing import (
     withdraw,
 )
 lazy from p2pledger.market.features.settlement.matching.venue_reports import place_report
-lazy from p2pledger.market.features.settlement.trade.parts import is_live
+lazy from p2pledger.market.features.settlement.trade.parts import Pieces, is_live
 lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import move_to_present_terms
 lazy from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
 
@@ -120,6 +129,8 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         return 1
     if key := key_of(books, identifier, row):
         list_existing_trade(books, key, identifier, row)
+    if block.has(Gate.EXACT_LINKS):
+        _list_bookings(books, block, identifier, row)
     if subject := subject_of(books, identifier, row):
         listing = find_listing(books, subject, identifier)
         list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
@@ -139,14 +150,27 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
     """
     if row.is_unmatched and row.is_bilateral:
         legs = legs_of(books, identifier)
-        if row.conflict or comparison_legs(books, row, legs) != legs:
+        may_be_hidden = row.venue and not row.reference  # Version 9 reads only 64 equal sides or trades.
+        if row.conflict or may_be_hidden or comparison_legs(books, row, legs) != legs:
             _place_waiting(books, block, identifier, row)
             return row.leg_count
-    elif move_to_present_terms(books, block, identifier, row) and (subject := subject_of(books, identifier, row)):
+        return 1
+    if is_live(books, identifier, row):
+        _list_bookings(books, block, identifier, row)
+    if move_to_present_terms(books, block, identifier, row) and (subject := subject_of(books, identifier, row)):
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
             offer_trade(books, block, side, identifier)
         return row.leg_count
     return 1
+
+
+def _list_bookings(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> None:
+    """List a live report that both firms have booked, and pass a block's bookings to its allocations."""
+    if trade.origin is Origin.VENUE and len(trade.followers) == 2 and (key := key_of(books, identifier, trade)):
+        # Parts leave only the rest in its legs. A linked side still has the whole.
+        has_pieces = books.row(Pieces, Pieces.key(identifier)) is not None
+        list_report(books, key, identifier, trade, legs_of(books, trade.followers[0]) if has_pieces else ())
+    pass_bookings(books, block, identifier)
 
 
 def rekey_instructions(books: Books, block: BlockContext, reference: bytes, rekey: Rekey = _rekey) -> int:

@@ -21,7 +21,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     former_terms_key,
     subject_of,
     terms_key,
-    unbooked_firms,
+    unbooked_by_terms,
     unlist_by_terms,
 )
 from p2pledger.market.rule import BlockContext
@@ -45,7 +45,7 @@ def move_to_present_terms(books: Books, block: BlockContext, identifier: TradeId
         if class_ == UNREPORTED:
             still_seeking = 0 if trade.venue else UNREPORTED
         else:
-            still_seeking = class_ & unbooked_firms(books, key, trade)
+            still_seeking = class_ & unbooked_by_terms(books, key, identifier, trade)
         if still_seeking:
             books.put(KeyedInstruction, terms_key(books, key, trade, legs).row_key(still_seeking, identifier), listing)
     return True
