@@ -259,6 +259,12 @@ class Gate(Enum):
     EXACT_LINKS = 10, "A link without a reference needs the side's own accounts, and a reference belongs to its venue."
     SIDES_CAN_BE_WITHDRAWN = 10, "A firm can cancel any unmatched side, and the hold that it has passed on ends too."
     BOUNDS_DECIDE_NOTHING = 10, "No lock, exposure, close-out or retry is decided by a search's bound or by a delay."
+    CLOSURES_EXTEND_FAILS = (
+        10,
+        "No closed day counts toward a failing trade's expiry, however early it is known.",
+    )
+    EVENTS_IN_SETTLEMENT_CURRENCY = 10, "A new contract's events that pay nothing are in its settlement currency too."
+    RESERVED_PERMISSION_NAMES = 10, "A new permission cannot be named like the status of an instruction."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since
