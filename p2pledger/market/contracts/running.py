@@ -436,6 +436,8 @@ class Contract:
             if settled and payoff and settled != currency:
                 payoff = times(payoff, self.observed.value(f"{currency}/{settled}", agreed, "settlementCurrency"))
                 currency = settled
+            elif settled and self.has(Gate.EVENTS_IN_SETTLEMENT_CURRENCY):
+                currency = settled  # The contract's own currency need not exist on the ledger.
             notional, accrued = state.notional, state.accrued
             if sign < 0:
                 payoff, notional, accrued = -payoff, -notional, -accrued
