@@ -22,6 +22,7 @@ The core validates the same rows (``native/market/conditions.c``): keep both in 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import compress, islice
@@ -60,6 +61,15 @@ ASSET_PAGE: Final = 64
 _FIRST_MARKET_CODE: Final = 32
 """The first code of the market's operations, whose rules check permissions themselves."""
 _ROLE_NAMES: Final = tuple(number.name.lower() for number in sorted(RoleNumber))
+_STATUS_TEXT: Final = re.compile(
+    "replaced by its allocations|replaced by the firms' own trade|rejected by a participant"
+    "|one of its accounts cannot trade|waits: .*|.*no room under its cap",
+    re.DOTALL,
+)
+"""The statuses of instructions that fit into a permission's name.
+
+An instruction has one field for such a text and for the name of a permission that has stopped it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,6 +468,8 @@ def _require_sound(books: Books, operation: SetPermission, rules_version: int, *
         raise Refused(Reason.BAD_PERMISSION, rule="until_ms is before from_ms")
     if "\0" in operation.name:
         raise Refused(Reason.BAD_PERMISSION, rule="name")
+    if is_new and Gate.RESERVED_PERMISSION_NAMES.applies(rules_version) and _STATUS_TEXT.fullmatch(operation.name):
+        raise Refused(Reason.BAD_PERMISSION, rule="the name is the status of an instruction")
     if is_new and sum(1 for _ in books.rows(_Stored)) >= MAX_PERMISSIONS:
         raise Refused(Reason.BAD_PERMISSION, rule=f"at most {MAX_PERMISSIONS} permissions")
 

@@ -34,7 +34,8 @@ class SetPermissionRule:
     signed by   by
     needs       an existing party and register, if named; operations that permissions can cover: transfer, lock, issue,
                 redeem, and the market's operations except those that supervise or set permissions; fewer than 256 other
-                permissions; a name that is unused or belongs to the same party
+                permissions; a name that is unused or belongs to the same party; from rules version 10 on, a new name
+                that is not the status of an instruction
     changes     the permission; the flag PERMISSIONED of the assets whose basic operations it covers or used to cover
     refuses     unknown_register, not_permitted, unknown_party, bad_permission, already_registered
     """
