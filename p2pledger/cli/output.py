@@ -108,7 +108,13 @@ def lacks_text(line: ShortLine, labels: Mapping[bytes, str] | None = None) -> st
 def print_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
     """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
     from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
-    from p2pledger.primitives.reasons import NEEDED_EARLIER, NEEDED_EARLIER_HINT, Reason, reason_message
+    from p2pledger.primitives.reasons import (
+        MAY_BE_NEEDED_EARLIER,
+        NEEDED_EARLIER,
+        NEEDED_EARLIER_HINT,
+        Reason,
+        reason_message,
+    )
 
     echo(reason_message(code))
     for each in lacks:
@@ -125,7 +131,7 @@ def print_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str
         hint = AFTER_USED_IDENTIFIER.get(operation.replace("-", "_"), hint)
     elif code == Reason.LATE and rule.startswith("priced before the ex-date"):
         hint = AFTER_OLD_PRICE
-    elif rule == NEEDED_EARLIER:
+    elif rule in (MAY_BE_NEEDED_EARLIER, NEEDED_EARLIER):
         hint = NEEDED_EARLIER_HINT
     echo(f"  next:  {hint}")
 

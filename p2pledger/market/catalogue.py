@@ -53,6 +53,7 @@ lazy from p2pledger.market.features.repo.feature import REPO
 lazy from p2pledger.market.features.restrictions.feature import RESTRICTIONS
 lazy from p2pledger.market.features.retention.feature import RETENTION
 lazy from p2pledger.market.features.rscoin.feature import RSCOIN
+lazy from p2pledger.market.features.settlement.fails.totals import begin_counting
 lazy from p2pledger.market.features.settlement.feature import SETTLEMENT
 lazy from p2pledger.market.features.settlement.legacy.reindexing import schedule_reindexing
 lazy from p2pledger.market.features.settlement.legacy.reviews import schedule_retries
@@ -122,6 +123,8 @@ def run_hooks_before_tasks(books: Books, block: BlockContext) -> None:
         schedule_reindexing(books, block)
     if block.has(Gate.UNMATCHED_WAIT_IS_LIMITED):
         schedule_review(books, block)
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING) and not books.is_empty(Table.FAILS):
+        begin_counting(books, block)
 
 
 def run_hooks_after_transactions(books: Books, block: BlockContext, parent: core.Version, branch: core.Branch) -> None:

@@ -17,7 +17,9 @@ ALREADY_BOOKED_HINT: Final = (
     "or enters its own side. If it is entered, nothing is left to do. Declare a further deal with --separate"
 )
 NEEDED_EARLIER: Final = "earlier trades need the units; their deliverer must agree"
-"""The rule that a refused lock names."""
+"""The rule that a refused lock names under rules version 9."""
+MAY_BE_NEEDED_EARLIER: Final = "the deliverer must agree: earlier trades may need the units"
+"""The rule that a refused lock names. It does not show whether the deliverer is short, or has many instructions."""
 NEEDED_EARLIER_HINT: Final = "Ask the deliverer to lock the trade, or to sign your lock: name it with --agreed-by"
 MAX_RULE_BYTES: Final = 64
 """The maximum length in UTF-8 bytes of the name of the refusing rule, which is stored with a receipt."""

@@ -14,6 +14,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.reasons import (
     ALREADY_BOOKED_HINT,
+    MAY_BE_NEEDED_EARLIER,
     NEEDED_EARLIER,
     NEEDED_EARLIER_HINT,
     WHOLE_TRANSACTION,
@@ -41,7 +42,7 @@ class Refused(P2PLedgerError):
         )
         if reason is Reason.ALREADY_BOOKED:
             hint = ". ".join(filter(None, (ALREADY_BOOKED_HINT, hint)))
-        elif outcome.rule == NEEDED_EARLIER:
+        elif outcome.rule in (MAY_BE_NEEDED_EARLIER, NEEDED_EARLIER):
             hint = ". ".join(filter(None, (NEEDED_EARLIER_HINT, hint)))
         super().__init__(
             reason_message(outcome.code).rstrip("."),

@@ -79,7 +79,8 @@ def _cleared_sale(world, story):
     """Alice sells shares that she does not have, and defaults."""
     venue = [SetVenue(account("csdc"), SHARE, house.SSE, True)]
     venue += [AuthoriseVenue(account(name), house.SSE, True) for name in ("alice", "bob")]
-    world.do([calendar(house.NET, by="sse"), *venue, house.terms(central="dealer")], "sse", "csdc", *PARTIES)
+    terms = replace(house.terms(central="dealer"), greatest_age=7)
+    world.do([calendar(house.NET, by="sse"), *venue, terms], "sse", "csdc", *PARTIES)
     _keep_only(world, "alice", SHARE)
     house.join(world, "alice", "bob", cap=40_000, cover={CASH: 40_000})
     legs = [leg("alice", "bob", SHARE, story.units), leg("bob", "alice", CASH, story.units * story.cents)]

@@ -93,6 +93,7 @@ def test_cover_secures_and_pays_unpaid_penalties(monkeypatch, trades):
     monkeypatch.setattr(penalties, "MAX_PENALTIES", 4)
     market = failing_seller(trades)
     market.refuse("bad_netting", WithdrawCover(ALICE, NET, CASH, 1), "alice", rule="the cover secures unpaid penalties")
+    publish(market, BOND, "1", TODAY + 3)
     market.do(DeclareDefault(ALICE, NET), "dealer")
     run(market, at(TODAY + 3, 9))
     assert (market.free("dealer", CASH), market.free("alice", CASH)) == (50_000 + 150 * trades, 9_000 - 150 * trades)

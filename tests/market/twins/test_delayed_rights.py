@@ -149,6 +149,24 @@ NETTED_CHAIN = (
 """Dave has no money, so neither trade can settle gross."""
 
 
+@pytest.mark.parametrize("delay", [Stop, Outage])
+@pytest.mark.parametrize(("rules_version", "rights"), [(10, [203, 0, 197]), (9, [200, 0, 200])])
+def test_a_late_cycle_passes_rights_along_a_netted_chain(delay, rules_version, rights):
+    twin = _start(delay(STOP.begins_at, STOP.ends_at), EXERCISE, ISSUE, *NETTED_CHAIN, rules_version=rules_version)
+    assert _count_lots(twin, "rights", when(7, 19), ("bob", "dave", "carol")) == rights
+
+
+def test_the_punctual_seller_in_a_netted_chain_gets_its_whole_price():
+    twin = _start(STOP, PRICED_EXERCISE, ISSUE, *NETTED_CHAIN)
+    [before] = _count_lots(twin, "cash", when(1, 14), ["carol"])
+    assert _count_lots(twin, "cash", when(13), ["carol"]) == [before + 36]
+
+
+def test_a_late_cycle_novates_a_trade_so_that_its_seller_passes_on_the_rights():
+    twin = _start(STOP, EXERCISE, ISSUE, replace(SALE, buyer="dave", market="CCP"))
+    assert _count_lots(twin, "rights", when(7, 19), ["carol"]) == [197]
+
+
 def _elect_tasks(twin, party):
     return [line.sentence for line in tasks(twin.world, party) if line.what == "elect"]
 
@@ -159,16 +177,18 @@ def _exercise(twin, party, lots, time_ms):
 
 
 @pytest.mark.parametrize(
-    ("delay", "trades", "time_ms"),
+    ("delay", "trades", "time_ms", "rules_version"),
     [
-        (STOP, NETTED_CHAIN, when(7, 19)),
-        (STOP, [replace(SALE, buyer="dave", market="CCP")], when(7, 19)),
-        (Disturbance(), [replace(SALE, buyer="dave")], when(4, 12)),
+        (STOP, NETTED_CHAIN, when(7, 19), 9),
+        (STOP, [replace(SALE, buyer="dave", market="CCP")], when(7, 19), 9),
+        (Disturbance(), [replace(SALE, buyer="dave")], when(4, 12), NEWEST_RULES),
     ],
     ids=["netting", "novation", "late buyer"],
 )
-def test_a_seller_that_cannot_pass_on_rights_is_warned_while_it_can_exercise_them(delay, trades, time_ms):
-    twin = _start(delay, EXERCISE, ISSUE, *trades)
+def test_a_seller_that_cannot_pass_on_rights_is_warned_while_it_can_exercise_them(
+    delay, trades, time_ms, rules_version
+):
+    twin = _start(delay, EXERCISE, ISSUE, *trades, rules_version=rules_version)
     assert _count_lots(twin, "rights", time_ms, ["carol"]) == [200]
     [sentence] = _elect_tasks(twin, "carol")
     assert "other rights lapse. If you owe some under an open trade or a repo" in sentence
@@ -176,7 +196,7 @@ def test_a_seller_that_cannot_pass_on_rights_is_warned_while_it_can_exercise_the
 
 def test_a_seller_recovers_the_value_that_it_owes_by_exercising_the_rights():
     """A right is worth 7 fen: a share of 12 for a price of 5. So three lots gain Carol the 21 that she owes."""
-    twin = _start(STOP, PRICED_EXERCISE, ISSUE, *NETTED_CHAIN)
+    twin = _start(STOP, PRICED_EXERCISE, ISSUE, *NETTED_CHAIN, rules_version=9)
     assert twin.accepts([PublishValue(account("csdc"), asset_text(ASSETS["rights"]), date(1), "0.07")], when(1, 14))
     cash = _count_lots(twin, "cash", when(7, 19))
     _exercise(twin, "carol", 197, when(7, 19, 10))

@@ -40,17 +40,20 @@ from p2pledger.market.features.settlement.legs.former_legs import outturn_assets
 from p2pledger.market.features.settlement.legs.inferred_labels import has_split_price
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
+    InstructionRow,
     LegRow,
     Moment,
+    TradeId,
     affirmation_key,
     put_instruction,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling.attempts import settle_due
+from p2pledger.market.features.settlement.settling.attempts import as_of_cut_off_before_closure, settle_due
 from p2pledger.market.features.settlement.settling.finality import mark_final, settle_instruction
 from p2pledger.market.features.settlement.settling.locking import as_locked
 from p2pledger.market.features.settlement.settling.validation import validate_instruction
 from p2pledger.market.features.settlement.timing.closures import moved_on
+from p2pledger.market.features.settlement.timing.settings import open_day
 from p2pledger.market.features.settlement.trade.obstacles import LegRefused
 from p2pledger.market.features.settlement.versions import RECORD_FAILURE
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
@@ -109,7 +112,7 @@ def gather(cycle: Cycle) -> None:
             books.put(Due, key, None)
             postpone(books, DueItem.of(key), closed)
         elif trade is not None and not close_out(books, cycle.block, cycle.market, trade, settle):
-            _admit(cycle, context, trade)
+            _admit(cycle, context, trade._replace(row=require_instruction(books, trade.identifier)))
         cycle.cost += 1 if trade is None else len(trade.legs)
         if cycle.is_spent:
             cycle.row = replace(cycle.row, cursor=key)
@@ -131,6 +134,7 @@ def _admit(cycle: Cycle, context: BlockContext, trade: PrincipalTrade) -> None:
         row = renewed(books, cycle.block, cycle.market, trade._replace(row=row))
     if row is not trade.row:
         trade = trade._replace(row=row)
+    context = as_of_missed_cycle(books, context, trade.identifier, row) or context
     if is_nettable(books, context, trade) and (_settles_committed(cycle, trade) or enter(cycle, trade)):
         return
     if row.due_ms > cycle.block.time_ms:
@@ -146,6 +150,19 @@ def _admit(cycle: Cycle, context: BlockContext, trade: PrincipalTrade) -> None:
     if (later := renewed(books, cycle.block, cycle.market, trade._replace(row=stored))) != stored:
         put_instruction(books, trade.identifier, later)
     settle_due(books, cycle.block, trade.identifier, RECORD_FAILURE)
+
+
+def as_of_missed_cycle(
+    books: Books, closing: BlockContext, identifier: TradeId, row: InstructionRow
+) -> BlockContext | None:
+    """Return the context of a trade's own cut-off, if its cycle is late and the next one follows a reorganisation.
+
+    ``closing`` has the time at which the close began. While the market is open, the trade needs no such context.
+    """
+    if not closing.has(Gate.BOUNDS_DECIDE_NOTHING):
+        return None
+    is_open = open_day(require_calendar(books, row.calendar), closing.as_of_ms) is not None
+    return None if is_open else as_of_cut_off_before_closure(books, closing, identifier, row)
 
 
 def novate_in(cycle: Cycle, trade: PrincipalTrade, failing: Collection[bytes]) -> dict[bytes, PrincipalTrade]:

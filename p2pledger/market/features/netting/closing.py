@@ -31,12 +31,25 @@ from p2pledger.market.conditions.corporate_actions import RecordDay, require_act
 from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
 from p2pledger.market.conditions.omnibus import in_proportion
 from p2pledger.market.conditions.reorganisations import conversions
-from p2pledger.market.features.netting.admission import gather, settle_against_cap, withdraw_promises
+from p2pledger.market.features.netting.admission import (
+    as_of_missed_cycle,
+    gather,
+    settle_against_cap,
+    withdraw_promises,
+)
 from p2pledger.market.features.netting.caps import attempt_with_credit
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, DeferredCharges, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import carry
-from p2pledger.market.features.netting.defaults import advance_default, close_out, require_default, waiting_trade
+from p2pledger.market.features.netting.defaults import (
+    advance_default,
+    close_out,
+    needs_rescan,
+    next_check_ms,
+    pay_next_penalties,
+    require_default,
+    waiting_trade,
+)
 from p2pledger.market.features.netting.guarantees import renewed
 from p2pledger.market.features.netting.novation import PrincipalTrade
 from p2pledger.market.features.netting.removal import remove, restore
@@ -51,7 +64,12 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.settling.attempts import fail_after_part, settle_due
+from p2pledger.market.features.settlement.settling.attempts import (
+    attempt_gross,
+    fail_after_part,
+    settle_due,
+    settle_greatest_part,
+)
 from p2pledger.market.features.settlement.settling.finality import mark_final
 from p2pledger.market.features.settlement.settling.locking import as_locked
 from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on
@@ -139,6 +157,14 @@ def close_out_member(books: Books, block: BlockContext, reference: bytes) -> int
     default = require_default(books, reference)
     market = market_of(books, default.market)
     assert market is not None, "the state is broken: a default has no market"
+    if default.ended != NEVER:  # Its last side has ended since, and its cover pays its penalties (``guarantees.py``).
+        cost = pay_next_penalties(books, block, market, reference, Prices.at(books, block, market))
+        if require_default(books, reference).penalty_cursor:
+            schedule(books, block.time_ms, DueKind.DEFAULT, reference)
+        return max(1, cost)
+    if default.is_waiting and not needs_rescan(books, block, market, default):
+        schedule(books, next_check_ms(block, default), DueKind.DEFAULT, reference)
+        return len(default.awaited)
     # The queue lacks the trades that are postponed.
     if not block.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         if conversions(books):
@@ -154,8 +180,11 @@ def close_out_member(books: Books, block: BlockContext, reference: bytes) -> int
             return 1
         begin_closing(cycle, block.time_ms)
     cost = _advance(cycle) if cycle.is_closing else advance_default(books, block, market, reference)
-    if require_default(books, reference).ended == NEVER:
-        schedule(books, default.declared.time_ms, DueKind.DEFAULT, reference)
+    default = require_default(books, reference)
+    if default.is_waiting:
+        schedule(books, next_check_ms(block, default), DueKind.DEFAULT, reference)
+    elif default.ended == NEVER:
+        schedule(books, max(default.declared.time_ms, default.scanned_ms), DueKind.DEFAULT, reference)
     return cost
 
 
@@ -344,16 +373,7 @@ def _confirm(cycle: Cycle) -> None:
         cycle.index(key[21:61], entry, False)
         withdraw_promises(books, entry.legs)
         if entry.is_removed:
-            row = replace(
-                renewed(books, block, cycle.market, PrincipalTrade(identifier, row, legs)), due_kind=0, due_ms=0
-            )
-            note_delay(books, block, row.calendar, cycle.row.due_ms)
-            attempted = as_of_cut_off(books, block, row.calendar, cycle.row.closing.time_ms)
-            cycle.cost += fail_after_part(
-                books, attempted, identifier, row, _refusal(cycle, entry, legs), RECORD_FAILURE
-            )
-            if block.has(Gate.RECORDED_OBSTACLES):
-                _retry_if_funded(books, attempted, TradeId(identifier), entry.legs[entry.short_leg])
+            _fail_removed(cycle, PrincipalTrade(identifier, row, legs), entry)
         else:
             locked = as_locked(books, row, cycle.row.closing.time_ms, irrevocable)
             mark_final(books, settled, identifier, locked, legs)
@@ -362,6 +382,25 @@ def _confirm(cycle: Cycle) -> None:
         if cycle.is_spent:
             break
     cycle.row = replace(cycle.row, cursor=key)
+
+
+def _fail_removed(cycle: Cycle, trade: PrincipalTrade, entry: Entry) -> None:
+    """Settle the covered part of a trade that the cycle has removed, and record the rest as failing."""
+    books, block, identifier = cycle.books, cycle.block, trade.identifier
+    row = replace(renewed(books, block, cycle.market, trade), due_kind=0, due_ms=0)
+    note_delay(books, block, row.calendar, cycle.row.due_ms)
+    attempted = as_of_cut_off(books, block, row.calendar, cycle.row.closing.time_ms)
+    refusal = _refusal(cycle, entry, trade.legs)
+    if (in_time := as_of_missed_cycle(books, attempted, identifier, trade.row)) is not None:
+        # The queue would serve it only after the reorganisation, so this is its last gross attempt too.
+        cycle.cost += row.leg_count
+        if attempt_gross(books, in_time, identifier, row) is None:
+            return
+        if settle_greatest_part(books, in_time, identifier, row):
+            row = require_instruction(books, identifier)
+    cycle.cost += fail_after_part(books, attempted, identifier, row, refusal, RECORD_FAILURE)
+    if block.has(Gate.RECORDED_OBSTACLES):
+        _retry_if_funded(books, attempted, identifier, entry.legs[entry.short_leg])
 
 
 def _retry_if_funded(books: Books, block: BlockContext, identifier: TradeId, short: LegRow) -> None:

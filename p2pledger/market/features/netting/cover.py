@@ -186,7 +186,7 @@ class Prices:
 
         With ``record_ms``, it is a unit from before the reorganisation with that record date.
         """
-        price = self._before(asset, record_ms) if record_ms else self._newest_dated(asset)
+        price = self._before(asset, record_ms) if record_ms else self._closing_price(asset)
         if price is None or not self.counts_income:
             return None if price is None else price.value
         values = CloseOutValues(
@@ -196,6 +196,12 @@ class Prices:
 
     def unit_income(self, asset: bytes, entitlement: Entitlement) -> Fraction:
         return CloseOutValues(self._books, self._market.money, self._newest_dated).unit_income(asset, entitlement)
+
+    def has_closing_price(self, asset: bytes) -> bool:
+        return self._closing_price(asset) is not None
+
+    def _closing_price(self, asset: bytes) -> DatedPrice | None:
+        return self._newest_dated(asset)
 
     def _newest_dated(self, asset: bytes) -> DatedPrice | None:
         def price(published: Published) -> DatedPrice:
@@ -218,15 +224,43 @@ class Prices:
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
 
         def price(published: Published) -> DatedPrice:
-            prices = replace(published, greatest_age=ANY_AGE), self._market.money, day
+            prices = replace(published, greatest_age=self._greatest_age_on(day)), self._market.money, day
             return self._valuation(*prices, is_historic=True).dated_price(asset)
 
         return self._fix(price)
+
+    def _greatest_age_on(self, day: int) -> int:
+        """Return the greatest age that a close-out's price may have on a day."""
+        return ANY_AGE
 
     def cover_value(self, account: bytes) -> int:
         """Return the value of an account's cover after haircuts. Units with a stale price count as 0."""
         cover = cover_of(self._books, self._market, account)
         return sum(int(units * (self.fresh(asset, haircut) or 0)) for asset, units, haircut in cover)
+
+
+class ValidPrices(Prices):
+    """The prices that value a defaulter's trades: those that are valid at its declaration, or else later ones.
+
+    A price is valid if it is at most the market's ``greatest_age`` older than the day of the declaration.
+    """
+
+    def __init__(self, books: Books, block: BlockContext, market: MarketRow, declared_ms: int) -> None:
+        super().__init__(books, market, declared_ms, block.rules_version)
+        self._today = require_calendar(books, market.name).day_of(block.time_ms)
+
+    def _closing_price(self, asset: bytes) -> DatedPrice | None:
+        return self._valid_on(self._day, asset) or self._valid_on(self._today, asset)
+
+    def _valid_on(self, day: int, asset: bytes) -> DatedPrice | None:
+        def price(published: Published) -> DatedPrice:
+            valuation = self._valuation_of(replace(published, greatest_age=self._greatest_age_on(day)), asset)
+            return replace(valuation, day=day).dated_price(asset)
+
+        return self._fix(price)
+
+    def _greatest_age_on(self, day: int) -> int:
+        return self._market.greatest_age + day - self._day
 
 
 def share_cover(

@@ -5,6 +5,10 @@ published prices: a creditor's claim is its lost receipts less its deliveries, o
 Under a central counterparty the other sides remain open, and the central counterparty holds the claim. Claims
 that the cover does not pay become obligations, and so do the gains of counterparties.
 
+A trade without a valid price (``ValidPrices``) waits for one, and so does the sharing of the cover. Meanwhile the trade
+can settle, but does not expire. After 20 business days it counts at its newest price of any age, or gives no claim. A
+market without publishers never waits.
+
 Every open instruction has a scheduled task, so the close-out scans the task queue in batches.
 """
 
@@ -14,15 +18,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import islice
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.calendars import calendar_key
+from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.markets import DEFAULT_KIND, MarketRow, default_id, has_defaulted, member_of
 from p2pledger.market.features.netting.cover import (
     Debt,
     Prices,
+    ValidPrices,
     add_debt,
     debt_of,
     end_membership,
@@ -43,6 +48,7 @@ from p2pledger.market.features.netting.penalties import pay_penalties_from_cover
 from p2pledger.market.features.netting.replacement import replacement_cost, value_any_legs
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.rows import (
+    EXPIRY_BUSINESS_DAYS,
     NEVER,
     InstructionRow,
     IsoReason,
@@ -50,13 +56,21 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     TradeId,
     legs_of,
+    put_instruction,
+    require_instruction,
 )
+from p2pledger.market.features.settlement.timing.outages import running_days_after
 from p2pledger.market.holdings.due import Due, DueKind
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.schemas import since
+
+MAX_AWAITED: Final = 16
+"""The most missing prices that a default's row names. The next scan of the queue finds any others."""
+_MINUTE_MS: Final = 60_000
+_HOUR_MS: Final = 60 * _MINUTE_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +90,15 @@ class DefaultRow(PartRow):
     unpriced: int = 0
     cursor: bytes = b""
     penalty_cursor: Annotated[bytes, since(9)] = b""
+    awaited: Annotated[tuple[bytes, ...], since(10)] = ()
+    """The assets without a valid price in the trades that the latest scan of the queue has left open."""
+    scanned_ms: Annotated[int, since(10)] = 0
+    """The end of the latest scan that has left such trades, or the start of a further scan."""
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a scan has ended, and has left trades that wait for a price."""
+        return bool(self.awaited and self.scanned_ms and not self.cursor)
 
 
 def require_default(books: Books, identifier: bytes) -> DefaultRow:
@@ -104,6 +127,7 @@ def close_out(
 ) -> bool:
     """Close out a trade if a defaulted member delivers in it, and return whether it was closed out.
 
+    A trade that waits for a price gets a later expiry, so the caller must read its row again.
     A closing cycle gives its own way to ``settle`` a side at once, as for ``novate_within_caps``.
     """
     failed = [leg.giver for leg in trade.principal if _is_in_default(books, market, leg.giver)]
@@ -127,16 +151,54 @@ def close_out(
             for side in sides.values():
                 close_out(books, block, market, side, settle)
             return True
+        if block.has(Gate.BOUNDS_DECIDE_NOTHING) and market.publishers:
+            valid = ValidPrices(books, block, market, default.declared.time_ms)
+            if value_any_legs(books, valid, trade, debtor) is not None:
+                prices = valid
+            elif block.time_ms <= waits_until_ms(books, default):
+                _await_price(books, identifier, default, trade, valid)
+                return False
         if debts_stay and account_facing(market, trade.legs) == debtor:
             if (cost := replacement_cost(books, prices, trade, debtor)) is None:
                 return False  # It stays open until it settles or has a price.
             if borne := release_side(books, block, market, debtor, trade.identifier, cost):
                 add_debt(books, market, debtor, market.central_counterparty, -borne)
-        is_priced = _note_claims(books, block, market, trade, default)
+        is_priced = _note_claims(books, block, market, trade, debtor, prices)
     terminate(books, block, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
     books.put(DefaultRow, DefaultRow.key(identifier), default)
     return True
+
+
+def waits_until_ms(books: Books, default: DefaultRow, further_days: int = 0) -> int:
+    """Return the cut-off until which a default waits for prices, or a later one. Days of an outage do not count."""
+    calendar = require_calendar(books, default.market)
+    day = calendar.day_of(default.declared.time_ms)
+    return calendar.cut_off_ms(running_days_after(books, calendar, day, EXPIRY_BUSINESS_DAYS + further_days))
+
+
+def _await_price(books: Books, identifier: bytes, default: DefaultRow, trade: PrincipalTrade, prices: Prices) -> None:
+    """Record the prices that a trade lacks, and have it outlast the wait for them."""
+    assets = (leg.asset for leg in trade.principal if default.account in (leg.giver, leg.taker))
+    missing = [asset for asset in dict.fromkeys(assets) if not prices.has_closing_price(asset)]
+    awaited = tuple(dict.fromkeys((*default.awaited, *missing)))[:MAX_AWAITED]
+    books.put(DefaultRow, DefaultRow.key(identifier), replace(default, awaited=awaited))
+    row, expires_ms = require_instruction(books, trade.identifier), waits_until_ms(books, default, 1)
+    if row.expires_ms < expires_ms:
+        put_instruction(books, trade.identifier, replace(row, expires_ms=expires_ms))
+
+
+def needs_rescan(books: Books, block: BlockContext, market: MarketRow, default: DefaultRow) -> bool:
+    """Return whether a waiting default may get further. It scans daily too, since its trades may have settled."""
+    day_of = require_calendar(books, market.name).day_of
+    if day_of(default.scanned_ms) < day_of(block.time_ms) or block.time_ms > waits_until_ms(books, default):
+        return True
+    return any(map(ValidPrices(books, block, market, default.declared.time_ms).has_closing_price, default.awaited))
+
+
+def next_check_ms(block: BlockContext, default: DefaultRow) -> int:
+    """Return when a waiting default looks for its prices again: each minute for an hour, and then each hour."""
+    return block.time_ms + (_MINUTE_MS if block.time_ms < default.declared.time_ms + _HOUR_MS else _HOUR_MS)
 
 
 def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
@@ -145,10 +207,9 @@ def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
 
 
 def _note_claims(
-    books: Books, block: BlockContext, market: MarketRow, trade: PrincipalTrade, default: DefaultRow
+    books: Books, block: BlockContext, market: MarketRow, trade: PrincipalTrade, debtor: bytes, prices: Prices
 ) -> bool:
     """Record the other members' costs of replacing a trade. Return False if a price is missing."""
-    debtor, prices = default.account, Prices(books, market, default.declared.time_ms, block.rules_version)
     if (priced := value_any_legs(books, prices, trade, debtor)) is None:
         return False
     worth: dict[bytes, Fraction] = {}
@@ -172,6 +233,8 @@ def _note_claims(
 def advance_default(books: Books, block: BlockContext, market: MarketRow, identifier: bytes) -> int:
     """Run one step of a close-out, and return its cost. The last step shares the cover among the creditors."""
     row, budget, cost = require_default(books, identifier), piece_of(books), 0
+    if row.is_waiting:
+        books.put(DefaultRow, DefaultRow.key(identifier), replace(row, awaited=(), scanned_ms=block.time_ms))
     keys = [key for key, _ in islice(books.rows(Due, after=row.cursor or None), budget)]
     for key in keys:
         trade = waiting_trade(books, market, key)
@@ -181,6 +244,9 @@ def advance_default(books: Books, block: BlockContext, market: MarketRow, identi
         if cost >= budget:
             books.put(DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), cursor=key))
             return cost
+    if (scanned := require_default(books, identifier)).awaited:
+        books.put(DefaultRow, DefaultRow.key(identifier), replace(scanned, cursor=b"", scanned_ms=block.time_ms))
+        return cost
     debts_stay = block.has(Gate.CLEARING_DEBTS_STAY)
     if debts_stay:
         recall_claims(books, market, row.account)
@@ -189,17 +255,21 @@ def advance_default(books: Books, block: BlockContext, market: MarketRow, identi
     prices = Prices(books, market, row.declared.time_ms, block.rules_version)
     cost += share_cover(books, block, market, row.account, claims, prices)
     if block.has(Gate.CLOSE_OUT_VALUES) and not has_sides(books, market, row.account):
-        after, penalty_cost = pay_penalties_from_cover(books, block, market, row.account, prices, row.penalty_cursor)
-        books.put(
-            DefaultRow, DefaultRow.key(identifier), replace(require_default(books, identifier), penalty_cursor=after)
-        )
-        cost += penalty_cost
-        if after:
+        cost += pay_next_penalties(books, block, market, identifier, prices)
+        if require_default(books, identifier).penalty_cursor:
             return cost
     is_owing = debts_stay and _carry_balances(books, block, market, row.account)
     end_membership(books, block, market, row.account, 0, keeps_cover=is_owing)
     ended = replace(require_default(books, identifier), ended=Moment(block.height, block.time_ms), cursor=b"")
     books.put(DefaultRow, DefaultRow.key(identifier), ended)
+    return cost
+
+
+def pay_next_penalties(books: Books, block: BlockContext, market: MarketRow, identifier: bytes, prices: Prices) -> int:
+    """Pay a page of a defaulter's penalties from its cover, move the cursor, and return the cost."""
+    row = require_default(books, identifier)
+    after, cost = pay_penalties_from_cover(books, block, market, row.account, prices, row.penalty_cursor)
+    books.put(DefaultRow, DefaultRow.key(identifier), replace(row, penalty_cursor=after))
     return cost
 
 

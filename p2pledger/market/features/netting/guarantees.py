@@ -29,7 +29,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.claims import HolderRules
-from p2pledger.market.conditions.markets import MarketRow, has_defaulted, market_of, member_of, next_cycle_ms
+from p2pledger.market.conditions.markets import (
+    MarketRow,
+    default_id,
+    has_defaulted,
+    market_of,
+    member_of,
+    next_cycle_ms,
+)
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.retired import list_cancellation
@@ -39,6 +46,7 @@ from p2pledger.market.features.netting.novation import MAX_NETTED_LEGS, Principa
 from p2pledger.market.features.netting.penalties import pay_penalties_from_cover, penalties_to_central
 from p2pledger.market.features.netting.replacement import replacement_cost
 from p2pledger.market.features.settlement.actions.market_claims import agreed_parties
+from p2pledger.market.features.settlement.fails.totals import counted_until
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.lifecycle.ending import end_fail, terminate
@@ -62,11 +70,12 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.netting import side_id
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import since
 
 CLOSED_OUT: Final = "closed out after the default of a member"
-_MAX_REVIEWS: Final = 64
-"""The limit on sides that one operation reviews. Further ones keep the value of their last scheduled review."""
+MAX_REVIEWS: Final = 64
+"""The limit on sides that one operation reviews."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +127,7 @@ def exposure_to(books: Books, block: BlockContext, market: MarketRow, account: b
         return 0
     unpaid = max(0, debt_of(books, market, account, central).balance) + open_claim(books, market, account, central)
     if block.has(Gate.CLOSE_OUT_VALUES):
-        unpaid += penalties_to_central(books, market, account)
+        unpaid += penalties_to_central(books, block, market, account)
     return guaranteed_cost(books, market, account) + unpaid
 
 
@@ -158,10 +167,15 @@ def release_side(books: Books, block: BlockContext, market: MarketRow, account: 
 
 
 def _pay_last_penalties(books: Books, block: BlockContext, market: MarketRow, account: bytes, prices: Prices) -> None:
-    """Pay a closed-out member's penalties from its cover, once that secures no side."""
+    """Pay a closed-out member's penalties from its cover, once that secures no side.
+
+    The task of its default pays those beyond the first page.
+    """
     if block.has(Gate.CLOSE_OUT_VALUES) and _is_closed_out(books, market, account):
         if not has_sides(books, market, account):
-            pay_penalties_from_cover(books, block, market, account, prices)
+            after, _ = pay_penalties_from_cover(books, block, market, account, prices)
+            if after and block.has(Gate.BOUNDS_DECIDE_NOTHING):
+                schedule(books, block.time_ms, DueKind.DEFAULT, default_id(market, account))
 
 
 def _is_closed_out(books: Books, market: MarketRow, account: bytes) -> bool:
@@ -360,9 +374,18 @@ def review_guarantee(books: Books, block: BlockContext, reference: bytes) -> int
 
 
 def review_sides(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> None:
-    """Bring an account's exposure up to date before an operation that depends on it."""
-    for key, _ in list(islice(books.rows(Guarantee, Guarantee.prefix(market.id, account)), _MAX_REVIEWS)):
-        side = key[49:]
+    """Bring an account's exposure up to date before an operation that depends on it, or refuse if that cannot be done.
+
+    Before rules version 10, the sides beyond the limit keep the value of their last scheduled review.
+    """
+    sides = [
+        key[49:] for key, _ in islice(books.rows(Guarantee, Guarantee.prefix(market.id, account)), MAX_REVIEWS + 1)
+    ]
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING) and len(sides) > MAX_REVIEWS:
+        raise Refused(Reason.BAD_NETTING, f"over {MAX_REVIEWS} trades with the central counterparty are open")
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING) and market.central_counterparty and counted_until(books) is not None:
+        raise Refused(Reason.BAD_NETTING, "unpaid penalties are being counted: try again")
+    for side in sides[:MAX_REVIEWS]:
         _review(
             books,
             block,

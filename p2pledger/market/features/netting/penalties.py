@@ -7,32 +7,49 @@ member's mandate instead of becoming an obligation (``settlement/fails/collectio
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.markets import MarketRow, member_of
+from p2pledger.market.conditions.markets import MarketRow, has_defaulted, member_of
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.settlement.fails.collection import debts_of, note_payment
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Penalty, mandate_id
+from p2pledger.market.features.settlement.fails.totals import counted_until, total_owed
 from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 
 MAX_PENALTIES: Final = 256
-"""The unpaid penalties that an exposure, or one step of a default, reads."""
+"""The unpaid penalties that one step of a default reads."""
 
 
 def _unpaid(books: Books, market: MarketRow, account: bytes, after: bytes = b"") -> list[tuple[bytes, Debt, Penalty]]:
     return list(islice(debts_of(books, mandate_id(account, market.name, market.money), after), MAX_PENALTIES))
 
 
-def penalties_to_central(books: Books, market: MarketRow, account: bytes) -> int:
-    """Return an account's debt to the central counterparty among its oldest unpaid penalties."""
-    penalties = (penalty for _, _, penalty in _unpaid(books, market, account))
-    return sum(each.amount - each.paid for each in penalties if each.creditor == market.central_counterparty)
+def penalties_to_central(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> int:
+    """Return an account's unpaid penalties to the central counterparty; before rules version 10, among its oldest."""
+    mandate, central = mandate_id(account, market.name, market.money), market.central_counterparty
+    if not block.has(Gate.BOUNDS_DECIDE_NOTHING):
+        return _owed_to(central, _unpaid(books, market, account))
+    after = counted_until(books)  # Only a view can meet an unfinished count.
+    return total_owed(books, mandate, central) + (
+        0 if after is None else _owed_to(central, debts_of(books, mandate, after))
+    )
 
 
-def has_uncounted_penalties(books: Books, market: MarketRow, account: bytes) -> bool:
-    return len(_unpaid(books, market, account)) == MAX_PENALTIES
+def _owed_to(creditor: bytes, unpaid: Iterable[tuple[bytes, Debt, Penalty]]) -> int:
+    return sum(penalty.amount - penalty.paid for _, _, penalty in unpaid if penalty.creditor == creditor)
+
+
+def secures_penalties(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> bool:
+    """Return whether unpaid penalties keep an account from withdrawing its cover."""
+    if not block.has(Gate.BOUNDS_DECIDE_NOTHING) and len(_unpaid(books, market, account)) == MAX_PENALTIES:
+        return True
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING) and has_defaulted(books, market, account):
+        return bool(_unpaid(books, market, account))  # A task may still be paying them from the cover.
+    return penalties_to_central(books, block, market, account) > 0
 
 
 def pay_penalties_from_cover(
@@ -54,5 +71,5 @@ def pay_penalties_from_cover(
     for key, debt, penalty in unpaid:
         if amount := min(paid[penalty.creditor], penalty.amount - penalty.paid):
             paid[penalty.creditor] -= amount
-            note_payment(books, key, debt, penalty, amount)
+            note_payment(books, block, key, debt, penalty, amount)
     return unpaid[-1][0] if len(unpaid) == MAX_PENALTIES else b"", cost

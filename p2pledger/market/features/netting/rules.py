@@ -30,7 +30,7 @@ from p2pledger.market.features.netting.cycles import Cycle, CycleRow, cycle_id
 from p2pledger.market.features.netting.debts import has_unpaid_claims
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import exposure_to, has_sides, review_sides
-from p2pledger.market.features.netting.penalties import has_uncounted_penalties, penalties_to_central
+from p2pledger.market.features.netting.penalties import secures_penalties
 from p2pledger.market.features.settlement.rows import Moment
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -92,8 +92,7 @@ def _require_paid_up(books: Books, block: BlockContext, market: MarketRow, accou
     review_sides(books, block, market, account)
     _require(not has_unpaid_claims(books, market, account), "the cover secures unpaid debts")
     if block.has(Gate.CLOSE_OUT_VALUES) and market.central_counterparty:
-        is_owing = has_uncounted_penalties(books, market, account) or penalties_to_central(books, market, account)
-        _require(not is_owing, "the cover secures unpaid penalties")
+        _require(not secures_penalties(books, block, market, account), "the cover secures unpaid penalties")
 
 
 class SetNettingRule:
@@ -242,7 +241,7 @@ class WithdrawCoverRule:
     who may     any account owner
     signed by   account
     needs       no unpaid clearing debt; for a member: no default, and remaining cover worth its cap and the central
-                counterparty's exposure; for others: no open trade with the central counterparty
+                counterparty's exposure, with at most 64 open trades between the two; for others: no such trade
     changes     the units move from pledged to free
     refuses     unknown_calendar, bad_netting, not_permitted, zero_amount, unknown_asset, insufficient_encumbered,
                 cap_without_cover
@@ -303,8 +302,9 @@ class DeclareDefaultRule:
     who may     the market's central counterparty, or otherwise the creator of its calendar
     signed by   the same
     needs       a member that is not in default yet
-    changes     a scheduled task closes out its open trades with members, shares its cover among its creditors, turns
-                unpaid claims and gains into obligations, returns surplus cover, and ends the membership
+    changes     a scheduled task closes out its open trades with members once they have a valid price, shares its cover
+                among its creditors, turns unpaid claims and gains into obligations, returns surplus cover, and ends the
+                membership
     refuses     (unknown_calendar, bad_netting), not_permitted, bad_netting
     """
 

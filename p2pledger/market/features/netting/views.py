@@ -22,11 +22,12 @@ from p2pledger.market.conditions.markets import (
     next_cycle_ms,
     operator_of,
 )
+from p2pledger.market.conditions.quotes import price_name
 from p2pledger.market.features.netting.admission import enter, is_nettable
 from p2pledger.market.features.netting.cover import Debt, Prices
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import collected, open_gain
-from p2pledger.market.features.netting.defaults import DefaultRow, waiting_trade
+from p2pledger.market.features.netting.defaults import DefaultRow, waiting_trade, waits_until_ms
 from p2pledger.market.features.netting.guarantees import exposure_to
 from p2pledger.market.features.netting.records import entries_of, nets_of
 from p2pledger.market.features.settlement.rows import (
@@ -57,6 +58,7 @@ from p2pledger.primitives.responses.netting import (
 from p2pledger.primitives.responses.pages import LossesPage
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
+from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import rate_text
 
 _MAX_CYCLES: Final = 200
@@ -302,8 +304,24 @@ def _default_of(read: Reading, market: MarketRow, member: bytes) -> tuple[str, b
     return market.name, member, *money, row.declared.time_ms, row.ended.time_ms, row.closed_out, row.unpriced
 
 
+def _price_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Tell a market's publishers and its operator of the prices that a default waits for. No member is named."""
+    books = read.books
+    for _, default in books.rows(DefaultRow):
+        if not default.awaited or (market := market_of(books, default.market)) is None:
+            continue
+        day = require_calendar(books, market.name).day_of(default.declared.time_ms) - market.greatest_age
+        for account in sorted(accounts & {*market.publishers, operator_of(books, market)}):
+            operation = "publish_value" if account in market.publishers else "wait"
+            for asset in default.awaited:
+                name = price_name(books, asset, market.money)
+                what = f"a close-out at {market.name} waits for a price of {name} from {day_text(max(0, day))} or later"
+                yield TaskLine(operation, asset, account, waits_until_ms(books, default), what)
+
+
 def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield a task for each unfunded net debit, each default, and each cap that exceeds the value of its cover."""
+    """Yield a task for each unfunded net debit, each default and its missing prices, and each uncovered cap."""
+    yield from _price_tasks(read, accounts)
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
         reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.block.time_ms

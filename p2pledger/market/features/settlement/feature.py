@@ -30,7 +30,14 @@ from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, CutOffBalance, check_cover_checks, close_day
 from p2pledger.market.features.settlement.fails.corrections import collect_restated, restate_page
 from p2pledger.market.features.settlement.fails.penalties import assess_penalties
-from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty
+from p2pledger.market.features.settlement.fails.penalty_rows import (
+    Debt,
+    IndebtedCustomer,
+    Mandate,
+    Penalty,
+    UnpaidPenalties,
+)
+from p2pledger.market.features.settlement.fails.totals import check_totals
 from p2pledger.market.features.settlement.legacy.retries import retry_funded
 from p2pledger.market.features.settlement.legacy.reviews import Review, review_fails
 from p2pledger.market.features.settlement.legacy.unmatched_review import UnmatchedReview, review_unmatched
@@ -108,7 +115,7 @@ SETTLEMENT: Final = Feature(
         *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
         *(Blocked, Review, Pass, Obstacle, Allocator, *QUEUE_ROWS),
-        *(CoverCheck, CutOffBalance, IndebtedCustomer, PastExemption),
+        *(CoverCheck, CutOffBalance, IndebtedCustomer, PastExemption, UnpaidPenalties),
     ),
     rules=RULES,
     # SETTLE, RECYCLE, RETRY_QUEUED and REQUEUE_CAPPED belong to netting,
@@ -189,7 +196,7 @@ SETTLEMENT: Final = Feature(
         indexes.CONSENTS_BY_ASSET,
         *CREDIT_BY_ASSET,
     ),
-    invariants=(check_settlement, check_queue, check_cover_checks),
+    invariants=(check_settlement, check_queue, check_cover_checks, check_totals),
     encumbrancers=(
         Encumbrancer("instruction", Bucket.SETTLING, Table.INSTRUCTIONS, takers=receivers_of),
         Encumbrancer("venue", Bucket.COMMITTED, Table.CREDIT, withdraw=end_for_order, key=Position.key),

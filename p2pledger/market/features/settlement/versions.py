@@ -23,6 +23,7 @@ from p2pledger.market.features.settlement.entry.instructing import AddLegsRule, 
 from p2pledger.market.features.settlement.entry.keeping import KeepInstructionRule
 from p2pledger.market.features.settlement.fails.rules import AuthorisePenaltiesRule, SetFailRulesRule
 from p2pledger.market.features.settlement.legacy import affirming, joining, placing, queueing
+from p2pledger.market.features.settlement.legacy.early_locks import require_no_proved_shortfall
 from p2pledger.market.features.settlement.legacy.reindexing import reindex_unmatched
 from p2pledger.market.features.settlement.matching.rekeying import rekey_instructions
 from p2pledger.market.features.settlement.matching.searches import continue_searches, pair_waiting
@@ -67,7 +68,9 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         Cancel: CancelRule(),
         KeepInstruction: KeepInstructionRule(),
         AuthoriseVenue: AuthoriseVenueRule(),
-        LockInstruction: LockInstructionRule(),
+        LockInstruction: VersionedRule(
+            LockInstructionRule(), before={Gate.BOUNDS_DECIDE_NOTHING: LockInstructionRule(require_no_proved_shortfall)}
+        ),
         Settle: SettleRule(),
         SetFailRules: SetFailRulesRule(),
         AuthorisePenalties: AuthorisePenaltiesRule(),

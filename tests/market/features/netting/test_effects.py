@@ -212,17 +212,24 @@ def test_a_cancelled_side_is_valued_in_the_units_from_before_a_split():
 
 
 @pytest.mark.parametrize(
-    ("price", "is_frozen", "claim", "dealers_gain", "owed"),
+    ("rules", "price", "is_frozen", "claim", "dealers_gain", "owed"),
     [
-        pytest.param("0.8", False, (200, 200, 0), 200, [], id="the cover pays"),
-        pytest.param("0.6", False, (400, 300, 100), 300, [(BOB, DEALER, 100)], id="the cover is too small"),
-        pytest.param("0.8", True, (200, 0, 200), 0, [(BOB, DEALER, 200)], id="an order has reached the cover"),
-        pytest.param("1", False, None, 0, [], id="no loss"),
-        pytest.param("1.2", False, (0, 0, 0), -200, [], id="a gain"),
+        pytest.param(10, "0.8", False, (200, 200, 0), 200, [], id="the cover pays"),
+        pytest.param(10, "0.6", False, (400, 300, 100), 300, [(BOB, DEALER, 100)], id="the cover is too small"),
+        pytest.param(10, "0.8", True, (200, 200, 0), 200, [], id="the claim ranks before a later order"),
+        pytest.param(10, "1", False, (0, 0, 0), 0, [], id="no loss"),
+        pytest.param(10, "1.2", False, (0, 0, 0), -200, [], id="a gain"),
+        pytest.param(9, "0.6", False, (400, 300, 100), 300, [(BOB, DEALER, 100)], id="after the close-out"),
+        pytest.param(9, "0.8", True, (200, 0, 200), 0, [(BOB, DEALER, 200)], id="an order after the close-out"),
+        pytest.param(9, "1", False, None, 0, [], id="no loss after the close-out"),
+        pytest.param(9, "1.2", False, (0, 0, 0), -200, [], id="a gain after the close-out"),
     ],
 )
-def test_a_defaulters_unpriced_side_is_closed_out_at_its_first_price(price, is_frozen, claim, dealers_gain, owed):
+def test_a_defaulters_unpriced_side_is_closed_out_at_its_first_price(
+    rules, price, is_frozen, claim, dealers_gain, owed
+):
     world = cleared(price="")
+    world.rules_version = rules
     side = side_id(trade(world, "alice", "bob"), BOB)
     run(world)
     declare_default(world)

@@ -443,6 +443,7 @@ def test_a_default_closes_out_only_the_agreed_trades_of_its_own_market():
     agreed = trade(world, "alice", "bob", settle_day=TODAY + 2)
     unaffirmed = trade(world, "alice", "dealer", settle_day=TODAY + 2)
     elsewhere = matched(world, settle_day=TODAY + 2, calendar="TARGET")
+    publish(world, BOND, "1")
     world.do(DeclareDefault(ALICE, NET), "sse")
     run(world, 0)
     assert [state(world, each).is_open for each in (agreed, unaffirmed, elsewhere)] == [False, True, True]

@@ -173,13 +173,18 @@ def test_a_default_leaves_alone_what_is_locked_and_who_is_no_member(mode: Nettin
     join(world, "bob", "carol")
     join(world, "alice", cap=500, cover={CASH: 500})
     locked, outside, dear = [trade(world, "alice", name, settle_day=TODAY + 1) for name in ("bob", "dave", "carol")]
-    unpriced = traded([leg("alice", "bob", SHARE, 1)], settle_day=TODAY + 1)
+    worthless = traded([leg("alice", "bob", SHARE, 1)], settle_day=TODAY + 1)
     publish(world, BOND, "0.9")
-    world.do([lock(locked, "sse"), unpriced, DeclareDefault(ALICE, NET)], "sse")
+    publish(world, SHARE, "0")
+    world.do([lock(locked, "sse"), worthless, DeclareDefault(ALICE, NET)], "sse")
     run(world, 0)
     told = read(world, Losses, "losses", NET, ALICE)
     assert [state(world, each).is_open for each in (locked, outside, dear)] == [True, True, False]
-    assert (told.closed_out, told.unpriced, [(line.claim, line.owes) for line in told.lines]) == (2, 1, [(0, 100)])
+    assert (told.closed_out, told.unpriced, [(line.claim, line.owes) for line in told.lines if line.owes]) == (
+        2,
+        0,
+        [(0, 100)],
+    )
     assert world.free("alice", CASH) == 500
 
 

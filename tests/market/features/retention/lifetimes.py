@@ -53,7 +53,7 @@ DELETED_WHEN_FINISHED = {
     "obligations": "Obligation OwedBy OwedTo Collection Payable Claimable",
     "settlement": "Statement AffirmedSides Search MarketClaim LateLeg FormerLeg UseRow LimitUsage Debt Waiting Watch"
     " Pass QueuedTrade WaitByRank WaitBySize ExpectedReceipt WaitForRule HoldingQueue QueueTurn"
-    " StoppedDelivery StoppedTotal DeferredAttempt Obstacle WaitForRoom"
+    " StoppedDelivery StoppedTotal UnpaidPenalties DeferredAttempt Obstacle WaitForRoom"
     " CoverCheck CutOffBalance IndebtedCustomer Blocked Review NewSide Rejection Rekeying KeyedInstruction"
     " HeldReport",
     "offers": "OfferRow EndedOffer",

@@ -358,11 +358,12 @@ def test_a_seller_brings_its_committed_bonds_into_a_group():
 @pytest.mark.parametrize(
     ("funded_ms", "settled_ms"),
     [
-        pytest.param(at(TODAY, 11), at(TODAY, 11, ms=1), id="between two cycles"),
+        pytest.param(at(TODAY, 11), at(TODAY, 14), id="between two cycles"),
+        pytest.param(at(TODAY, 15), at(TODAY, 15, ms=1), id="after the last cycle"),
         pytest.param(CUT_OFF_MS + 1, at(TODAY + 1, 10), id="after the cut-off"),
     ],
 )
-def test_a_trade_that_its_cycle_removed_is_retried_gross_until_the_cut_off(funded_ms, settled_ms):
+def test_a_trade_that_its_cycle_removed_is_retried_gross_from_the_last_cycle_to_the_cut_off(funded_ms, settled_ms):
     world = house.house(NettingMode.BOTH, bob={CASH: 1_000})
     sale = house.trade(world, "alice", "bob")
     run(world, funded_ms - 1)
@@ -384,17 +385,16 @@ def test_a_buyers_lock_of_500_bonds_leaves_enough_for_earlier_sales(earlier, day
     world = opened(real_time=False)
     sales = [trade(world, "alice", "carol", units, day=TODAY + day) for units in earlier]
     later = trade(world, "alice", "bob", 500, day=TODAY + 2)
-    if is_queued:  # The search then finds them twice.
+    if is_queued:
         world.do([SetPriority(each, ALICE, True) for each in sales], "alice")
     assert world.judged(lock(later, "bob"), "bob")[0] == expected
     assert bonds(world, "alice") == [500 if expected == "ok" else 1_000]
 
 
-@pytest.mark.parametrize(("legs", "expected"), [(15, "not_permitted"), (16, "ok")])
+@pytest.mark.parametrize(("legs", "expected"), [(15, "ok"), (16, "not_permitted")])
 def test_an_earlier_trade_takes_a_further_step_of_the_search_for_each_eight_legs(legs, expected, monkeypatch):
-    monkeypatch.setattr(early_locks, "MAX_STEPS", 2)
+    monkeypatch.setattr(early_locks, "MAX_STEPS", 3)
     world = opened(real_time=False)
-    earlier = matched(world, [leg("alice", "bob", BOND, 50)] * legs, calendar="TARGET", settle_day=TODAY + 1)
+    matched(world, [leg("alice", "bob", BOND, 5)] * legs, calendar="TARGET", settle_day=TODAY + 1)
     later = trade(world, "alice", "carol", 500, day=TODAY + 2)
-    world.do(SetPriority(earlier, ALICE, True), "alice")
     assert world.judged(lock(later, "carol"), "carol")[0] == expected

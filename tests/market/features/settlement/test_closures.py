@@ -10,10 +10,12 @@ from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.settlement.rows import IsoReason, Matched, Processing, Settlement
 from p2pledger.market.features.settlement.settling.forecast import simulate_settlement
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, ReasonList, Tasks
-from tests.market.market_world import BOND, DAY_MS, World, account
+from tests.market.features.settlement.fails import run
+from tests.market.market_world import BOND, CASH, DAY_MS, World, account
 from tests.market.market_world import founded as founded_at
 from tests.market.reading.queries import seen
 from tests.market.trading import affirm, at, calendar, dvp, instruct, lock, settle, state
@@ -158,6 +160,38 @@ def test_who_was_short_before_stays_short_and_gets_a_day_more() -> None:
     assert (waiting.settlement, waiting.reason, waiting.due_ms) == (Settlement.FAILING, IsoReason.MONY, at(FRIDAY, 14))
     assert waiting.expires_ms == at(last + 1, 16, 0, 0, 999)
     assert (waiting.effective_day, waiting.moved) == (WEDNESDAY, ""), "its own day was open"
+
+
+LAST = day(2020, 2, 26)
+"""The last day of a trade for the 29th of January."""
+
+
+@pytest.mark.parametrize(
+    ("rules", "announced_ms", "closed", "funded_day", "expected"),
+    [
+        pytest.param(10, at(LAST - 2, 9), LAST, LAST + 1, Settlement.SETTLED, id="two days ahead"),
+        pytest.param(10, at(LAST - 1, 15), LAST, LAST + 1, Settlement.SETTLED, id="after the review before it"),
+        pytest.param(10, at(LAST, 15), LAST, LAST + 1, Settlement.SETTLED, id="after its own review"),
+        pytest.param(10, at(FRIDAY, 9), FRIDAY + 7, LAST + 1, Settlement.SETTLED, id="an earlier day"),
+        pytest.param(10, at(LAST - 2, 9), LAST, LAST + 2, Settlement.FAILING, id="only one day more"),
+        pytest.param(10, at(LAST - 2, 9), LAST + 1, LAST + 2, Settlement.FAILING, id="a later day"),
+        pytest.param(9, at(LAST - 2, 9), LAST, LAST + 1, Settlement.FAILING, id="version 9"),
+    ],
+)
+def test_a_failing_trade_gets_a_day_more_whenever_the_closure_is_announced(
+    rules, announced_ms, closed, funded_day, expected
+):
+    world = founded(rules_version=rules)
+    world.witnessed = False
+    entered = instruct("alice", dvp(price=50_001), "bob", trade_day=WEDNESDAY, settle_day=WEDNESDAY, calendar="TARGET")
+    world.do([entered, affirm(entered, "bob")], "alice", "bob")
+    run(world, announced_ms)
+    world.do(close(closed), "operator")
+    run(world, at(funded_day, 9))
+    world.do(Issue(CASH, account("bob"), 1), "icbc")
+    run(world, at(funded_day, 15))
+    ended = state(world, entered.id)
+    assert (ended.settlement, ended.is_open) == (expected, False)
 
 
 def test_an_instruction_that_nobody_matched_has_until_after_a_closed_last_day() -> None:

@@ -7,5 +7,6 @@ late_matching.py  who pays for a late match
 pricing.py        the reference price and the amount
 corrections.py    restates penalties after a corrected price
 collection.py     collects them by direct debit
+totals.py         the sums of the unpaid ones, by debtor and creditor
 rules.py          the operations that set rates and mandates
 """

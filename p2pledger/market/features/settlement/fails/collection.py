@@ -19,6 +19,7 @@ from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.parties import customer_of, holder_of, same_party
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, IndebtedCustomer, Mandate, Penalty, mandate_id
+from p2pledger.market.features.settlement.fails.totals import count_change
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -44,6 +45,7 @@ def note_debt(books: Books, block: BlockContext, calendar: str, instruction: byt
     """List a penalty as unpaid, and schedule its immediate collection if there is a mandate."""
     identifier = mandate_id(penalty.debtor, calendar, penalty.money)
     key = Debt.key(identifier, penalty.day.to_bytes(4, "big"), instruction, penalty.leg.to_bytes(2, "big"))
+    count_change(books, block, key, penalty.creditor, penalty.amount - penalty.paid)
     books.put(Debt, key, Debt(penalty.key_under(instruction)))
     mandate = books.row(Mandate, Mandate.key(identifier))
     if mandate is None:
@@ -157,12 +159,13 @@ def _debit(
             books.roll_back_to(mark)
             continue
         debited += amount
-        note_payment(books, key, debt, penalty, amount)
+        note_payment(books, block, key, debt, penalty, amount)
     return replace(mandate, day=today, debited=debited), True
 
 
-def note_payment(books: Books, key: bytes, debt: Debt, penalty: Penalty, amount: int) -> None:
+def note_payment(books: Books, block: BlockContext, key: bytes, debt: Debt, penalty: Penalty, amount: int) -> None:
     """Record a payment of a penalty, and unlist the penalty if it is paid in full."""
+    count_change(books, block, key, penalty.creditor, -amount)
     books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))
     if penalty.paid + amount == penalty.amount:
         books.put(Debt, key, None)

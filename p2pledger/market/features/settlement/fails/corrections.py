@@ -2,7 +2,8 @@
 
 A correction starts a pass over the unpaid penalties. Until it ends, a collection restates its own debts first.
 
-The upgrade to rules version 8 starts that pass too, to present the old debts of sub-accounts to their brokers.
+The upgrade to rules version 8 starts that pass too, to present the old debts of sub-accounts to their brokers. The
+upgrade to version 10 starts it to count the old debts (``totals.py``).
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from p2pledger.market.features.settlement.fails.collection import (
 )
 from p2pledger.market.features.settlement.fails.penalty_rows import Debt, Mandate, Penalty
 from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
+from p2pledger.market.features.settlement.fails.totals import add_to_total, count_change, is_counting
 from p2pledger.market.features.settlement.rows import require_instruction
 from p2pledger.market.features.settlement.timing.outages import watch_earlier_markets
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -41,9 +43,12 @@ def upgrade_penalties(books: Books, block: BlockContext) -> None:
 
 def restate_page(books: Books, block: BlockContext, reference: bytes) -> int:
     """Scheduled task: restates a page of the unpaid penalties. Each costs 2."""
+    counts = is_counting(books)
 
     def visit(key: bytes, debt: Debt) -> int:
-        _restate(books, block, key, debt)
+        penalty = _restate(books, block, key, debt)
+        if counts:
+            add_to_total(books, key, penalty.creditor, penalty.amount - penalty.paid)
         present_to_broker(books, block, key[1:33])
         return 2
 
@@ -63,15 +68,19 @@ def collect_restated(books: Books, block: BlockContext, reference: bytes) -> int
     return collect_penalties(books, block, reference)
 
 
-def _restate(books: Books, block: BlockContext, key: bytes, debt: Debt) -> None:
+def _restate(books: Books, block: BlockContext, key: bytes, debt: Debt) -> Penalty:
+    """Restate a penalty if its price was corrected, and return its row."""
     penalty = books.row(Penalty, debt.penalty)
     assert penalty is not None, "the state is broken: a debt without its penalty"
     calendar = require_calendar(books, require_instruction(books, debt.penalty[1:33]).calendar)
     try:
         price, is_corrected = reference_price(books, block, calendar, debt.penalty[1:33], penalty)
     except InvalidInput:
-        return  # The price has retired, or the market has other publishers now.
-    if is_corrected and (restated := with_amount(penalty, price)) != penalty:
-        books.put(Penalty, debt.penalty, restated)
-        if restated.paid == restated.amount:
-            books.put(Debt, key, None)
+        return penalty  # The price has retired, or the market has other publishers now.
+    if not is_corrected or (restated := with_amount(penalty, price)) == penalty:
+        return penalty
+    count_change(books, block, key, penalty.creditor, restated.amount - penalty.amount)
+    books.put(Penalty, debt.penalty, restated)
+    if restated.paid == restated.amount:
+        books.put(Debt, key, None)
+    return restated

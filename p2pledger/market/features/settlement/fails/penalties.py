@@ -421,5 +421,5 @@ def _charged(
         return replace(penalty, status=PenaltyStatus.UNPRICED)
     charged = with_amount(penalty, price)
     if charged.amount:
-        note_debt(books, block, calendar.name, identifier, penalty)
+        note_debt(books, block, calendar.name, identifier, charged)
     return charged

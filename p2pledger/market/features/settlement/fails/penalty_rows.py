@@ -123,3 +123,16 @@ class Debt(PartRow):
     kind: ClassVar[int] = 7
 
     penalty: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class UnpaidPenalties(PartRow):
+    """The sum of a mandate's unpaid penalties to one creditor, in 16 bytes (``totals.py``). A sum of 0 has no row.
+
+    The key is the mandate and the creditor.
+    """
+
+    table: ClassVar[Table] = Table.FAILS
+    kind: ClassVar[int] = 43
+
+    total: bytes

@@ -15,4 +15,5 @@ waiting.py           the lists of failing trades in versions 5 to 7
 retries.py           their retries when units arrive
 reviews.py           their passes, in version 7
 queueing.py          failed attempts before version 9
+early_locks.py       a lock's search for earlier trades, in version 9
 """

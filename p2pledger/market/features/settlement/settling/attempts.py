@@ -32,7 +32,7 @@ from p2pledger.market.features.settlement.queue.pauses import pause_after_part
 from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, require_instruction
 from p2pledger.market.features.settlement.settling.failing import RecordFailure, mark_failing
 from p2pledger.market.features.settlement.settling.finality import settle_instruction, settle_part
-from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on
+from p2pledger.market.features.settlement.timing.closures import is_postponed, moved_on, without_closed_days
 from p2pledger.market.features.settlement.timing.outages import as_of_cut_off, extended, note_delay, with_another_day
 from p2pledger.market.features.settlement.trade.obstacles import Obstacle, short_leg_of, unfunded_leg_of
 from p2pledger.market.features.settlement.trade.parts import greatest_part, may_allow_parts, trade_of
@@ -105,12 +105,12 @@ def _retry_or_fail(
     # Step 2, if the delay would carry the trade past a reorganisation. A part may then settle as of that time too.
     cost = row.leg_count
     rest = replace(row, due_kind=0, due_ms=0)  # This task has left the queue.
-    if (in_time := _as_of_cut_off_before_closure(books, block, identifier, row)) is not None:
+    if (in_time := as_of_cut_off_before_closure(books, block, identifier, row)) is not None:
         if (refusal_in_time := attempt(books, in_time, identifier, row)) is None:
             return cost
         was_only_short = short_leg_of(refusal) is None and short_leg_of(refusal_in_time) is not None
         may_settle_part = was_only_short and not row.is_locked and block.has(Gate.DELAYED_RIGHTS_PASS_ON)
-        if may_settle_part and _settle_greatest_part(books, in_time, identifier, rest):
+        if may_settle_part and settle_greatest_part(books, in_time, identifier, rest):
             cost += row.leg_count
             rest = require_instruction(books, identifier)
 
@@ -119,15 +119,15 @@ def _retry_or_fail(
 
 
 def _with_lost_time(books: Books, block: BlockContext, row: InstructionRow) -> InstructionRow:
-    """Return a trade's row with its expiry put off for outages, and by a day if a backlog has cost its last attempt."""
-    later = extended(books, row)
+    """Return a trade's row with a later expiry for lost days, and for a last attempt that a backlog has cost."""
+    later = without_closed_days(books, block, extended(books, row))
     has_expired_in_wait = row.due_ms <= later.expires_ms < block.as_of_ms
     if has_expired_in_wait and not row.is_locked and backlog_of(books) is not None:
         return with_another_day(require_calendar(books, row.calendar), block, later)
     return later
 
 
-def _as_of_cut_off_before_closure(
+def as_of_cut_off_before_closure(
     books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow
 ) -> BlockContext | None:
     """Return the context of a delayed trade's own cut-off, if the delay would carry the trade past a reorganisation.
@@ -168,7 +168,7 @@ def fail_after_part(
     removal: Obstacle | None = None,
 ) -> int:
     """Settle the covered part gross if the sides allow it, and mark any rest as failing. Return the added cost."""
-    if row.is_locked or short_leg_of(refusal) is None or not _settle_greatest_part(books, block, identifier, row):
+    if row.is_locked or short_leg_of(refusal) is None or not settle_greatest_part(books, block, identifier, row):
         mark_failing(books, block, identifier, row, refusal, record, removal)
         return 0
     # The rest is tried at once, to learn who is short of it. That need not be the same side.
@@ -180,7 +180,7 @@ def fail_after_part(
     return row.leg_count
 
 
-def _settle_greatest_part(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
+def settle_greatest_part(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
     """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
         return False

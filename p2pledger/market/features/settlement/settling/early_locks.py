@@ -1,18 +1,16 @@
-"""A lock takes no units that the deliverer's earlier trades need, unless the deliverer agrees (rules version 9).
+"""A lock takes no units that the deliverer's earlier trades need, unless the deliverer agrees.
 
 Any participant can lock a trade, and nobody can undo that. A counterparty could otherwise reserve a firm's units for
 weeks, and make it fail today.
 
-The search for earlier trades is bounded, and a lock is refused only for a shortfall that the search has proved. Anybody
-can add to a firm's open instructions, so their number must not be a reason. The holding's queue is read first: it has
-only agreed trades, and a deliverer can put any of them there by giving it priority.
+The search for earlier trades is bounded. If it cannot read all of the deliverers' open instructions, they must agree.
+Anybody can add to a firm's open instructions, and so make its signature necessary, but that stops no settlement.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, islice
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -20,50 +18,52 @@ from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.queue.listing import free_units_needed
-from p2pledger.market.features.settlement.queue.rows import WaitByRank
-from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, require_instruction
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason
 from p2pledger.market.features.settlement.trade.obstacles import ObstacleKind, holders_of, obstacle_of
-from p2pledger.market.reading.indexes import key_parts
+from p2pledger.market.reading.indexes import is_complete, key_parts
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
-from p2pledger.primitives.market.instructions import LockInstruction
-from p2pledger.primitives.reasons import NEEDED_EARLIER, Reason
+from p2pledger.primitives.reasons import MAY_BE_NEEDED_EARLIER, Reason
 
 MAX_STEPS: Final = 2_048
 """The most instructions that one lock reads. An earlier trade takes a further step for each eight legs."""
 _LEGS_PER_STEP: Final = 8
 
 
-def require_earlier_trades_covered(
-    books: Books, block: BlockContext, operation: LockInstruction, locked: InstructionRow, taken: Mapping[bytes, int]
-) -> None:
-    """Refuse a lock that has taken units which a deliverer needs for trades with an earlier settlement date.
+def require_earlier_trades_covered(books: Books, block: BlockContext, holdings: Sequence[bytes], day: int) -> None:
+    """Refuse unless these holdings still cover their trades with a settlement date before ``day``.
 
     For example, Alder has 1,000 bonds, and owes 600 tomorrow and 500 to Birch next week. Birch cannot lock its trade
-    alone. A deliverer that has signed the lock has agreed, and is not checked.
+    alone.
     """
-    agreeing = {signer_of(books, account) for account in (operation.by, *operation.agreed_by)}
-    holdings = [each for each in taken if signer_of(books, each[16:]) not in agreeing]
-    owed = _earlier_deliveries(books, block, holdings, locked.effective_day)
-    if any(owed[each] and usable_units(books, block, each[16:], each[:16]) < owed[each] for each in holdings):
-        raise Refused(Reason.NOT_PERMITTED, NEEDED_EARLIER)
+    if not holdings:
+        return
+    owed, has_read_all = earlier_deliveries(books, block, open_instructions(books, holdings), day)
+    if not has_read_all or not is_complete(books, OPEN_INSTRUCTIONS.gate) or is_short(books, block, holdings, owed):
+        raise Refused(Reason.NOT_PERMITTED, MAY_BE_NEEDED_EARLIER)
 
 
-def _earlier_deliveries(books: Books, block: BlockContext, holdings: Sequence[bytes], day: int) -> Counter[bytes]:
-    """Sum the needs of these holders' agreed, unlocked trades before a day, as far as the search reaches."""
+def is_short(books: Books, block: BlockContext, holdings: Sequence[bytes], owed: Counter[bytes]) -> bool:
+    return any(owed[each] and usable_units(books, block, each[16:], each[:16]) < owed[each] for each in holdings)
+
+
+def earlier_deliveries(
+    books: Books, block: BlockContext, instructions: Iterable[tuple[bytes, InstructionRow]], day: int
+) -> tuple[Counter[bytes], bool]:
+    """Sum by holding the needs of the agreed, unlocked trades before a day. Also return whether all were read."""
     owed, seen, steps = Counter[bytes](), set[bytes](), 0
-    for identifier, row in chain(_queued_trades(books, holdings), _open_instructions(books, holdings)):
+    for identifier, row in instructions:
         is_waiting = row.is_open and row.is_principal and row.is_agreed and not row.is_locked
         is_earlier = is_waiting and row.effective_day < day and identifier not in seen
         cost = 1 + (row.leg_count // _LEGS_PER_STEP if is_earlier else 0)
         steps += cost
         if steps > MAX_STEPS:
-            break
+            return owed, False
         _charge(block, cost * SEARCH_STEP_WORK)
         if is_earlier:
             seen.add(identifier)
             owed.update(_expected_deliveries(books, identifier, row))
-    return owed
+    return owed, True
 
 
 def _expected_deliveries(books: Books, identifier: bytes, row: InstructionRow) -> Mapping[bytes, int]:
@@ -89,15 +89,7 @@ def _charge(block: BlockContext, work: int) -> None:
         raise Refused(Reason.BLOCK_FULL)  # Others have spent the block's budget, so the sender tries again.
 
 
-def _queued_trades(books: Books, holdings: Sequence[bytes]) -> Iterator[tuple[bytes, InstructionRow]]:
-    """Yield the best-ranked trades that wait on each holding. They take at most half of the search."""
-    for holding in holdings:
-        entries = books.rows(WaitByRank, WaitByRank.prefix(holding))
-        for _, entry in islice(entries, MAX_STEPS // 2 // len(holdings)):
-            yield entry.instruction, require_instruction(books, entry.instruction)
-
-
-def _open_instructions(books: Books, holdings: Sequence[bytes]) -> Iterator[tuple[bytes, InstructionRow]]:
+def open_instructions(books: Books, holdings: Sequence[bytes]) -> Iterator[tuple[bytes, InstructionRow]]:
     for account in dict.fromkeys(holding[16:] for holding in holdings):
         for prefix in key_parts(books.state, OPEN_INSTRUCTIONS, account, b""):
             yield from books.rows(InstructionRow, prefix)

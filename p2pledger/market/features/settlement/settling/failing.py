@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.settling.barred_sides import barred_side
 from p2pledger.market.features.settlement.settling.movements import is_fully_reserved, return_reserved
+from p2pledger.market.features.settlement.timing.closures import without_closed_days
 from p2pledger.market.features.settlement.timing.outages import extended, start_watch
 from p2pledger.market.features.settlement.timing.settings import open_day
 from p2pledger.market.features.settlement.trade.obstacles import (
@@ -63,7 +64,7 @@ def mark_failing(
 
     Every failed automatic attempt ends here. It never refuses. ``record_failure`` explains ``removal``.
     """
-    row, calendar = extended(books, row), require_calendar(books, row.calendar)
+    row, calendar = without_closed_days(books, block, extended(books, row)), require_calendar(books, row.calendar)
     if block.cut_off_ms:
         block = replace(block, time_ms=block.cut_off_ms)  # No units move from here on.
     if row.is_locked and not is_fully_reserved(books, identifier):

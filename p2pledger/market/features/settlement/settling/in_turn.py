@@ -202,10 +202,17 @@ def _wake_receivers(books: Books, due_ms: int) -> None:
 def retry_between_cycles(
     books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, market: MarketRow
 ) -> int:
-    """Try a netted trade gross, and return the cost. It keeps its place in the next cycle."""
+    """Try a netted trade gross, and return the cost. It keeps its place in the next cycle.
+
+    While a cycle is still to come that day, the trade waits for it. Alone, it could take the units of an older trade
+    that only the cycle can fund.
+    """
     accounts = {each for leg in principal_legs(legs_of(books, identifier)) for each in (leg.giver, leg.taker)}
-    is_open = open_day(require_calendar(books, row.calendar), block.as_of_ms) is not None
-    is_left_to_cycle = not is_open or row.due_ms <= block.time_ms or row.expires_ms < block.as_of_ms
+    calendar = require_calendar(books, row.calendar)
+    day = open_day(calendar, block.as_of_ms)
+    if day is None or (block.has(Gate.BOUNDS_DECIDE_NOTHING) and row.due_ms <= calendar.cut_off_ms(day)):
+        return row.leg_count
+    is_left_to_cycle = row.due_ms <= block.time_ms or row.expires_ms < block.as_of_ms
     if is_left_to_cycle or has_defaulter(books, market, accounts):
         return row.leg_count
     if (refusal := attempt_gross(books, block, identifier, row)) is None:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.parties import has_role
+from p2pledger.market.conditions.parties import has_role, signer_of
 from p2pledger.market.features.settlement.queue.listing import free_units_needed
 from p2pledger.market.features.settlement.rows import put_instruction
 from p2pledger.market.features.settlement.settling.early_locks import require_earlier_trades_covered
@@ -21,6 +21,9 @@ from p2pledger.primitives.market.instructions import LockInstruction, Settle
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 
+type RequireCovered = Callable[[Books, BlockContext, Sequence[bytes], int], None]
+"""``require_earlier_trades_covered``, or its frozen predecessor."""
+
 
 class LockInstructionRule:
     """Validates an instruction and reserves all of its units, which makes it irrevocable.
@@ -29,13 +32,17 @@ class LockInstructionRule:
     signed by   by, and agreed_by
     needs       an accepted, matched instruction that all participants have affirmed and none holds; a cut-off that has
                 not passed; permission, venue and eligibility for every leg; enough free units of every deliverer;
-                from rules version 9 on, the signature of each deliverer whose trades with an earlier date need them
+                from rules version 9 on, the signature of each deliverer whose trades with an earlier date need them,
+                and from version 10 on of all deliverers if they have over 2,048 open instructions
     changes     the units move from free to settling; the time, rules version and calendar times are recorded;
                 settlement is scheduled. Nothing, if it has settled in a real-time market
     refuses     not_permitted, unknown_instruction, retired, not_a_participant, irrevocable, instruction_closed,
                 bad_legs, not_matched, on_hold, late, venue_off, not_permitted, insufficient_free, block_full,
                 the guards
     """
+
+    def __init__(self, require_covered: RequireCovered = require_earlier_trades_covered) -> None:
+        self._require_covered = require_covered
 
     def must_sign(self, books: Books, operation: LockInstruction) -> Iterator[bytes]:
         yield operation.by
@@ -52,7 +59,9 @@ class LockInstructionRule:
         taken = free_units_needed(books, part.trade, part.row) if block.has(Gate.LOCKS_RESPECT_DATES) else {}
         locked, _ = lock_instruction(books, block, part.trade, part.row, operation.code)
         put_instruction(books, part.trade, locked)
-        require_earlier_trades_covered(books, block, operation, locked, taken)  # It checks the units that are left.
+        agreeing = {signer_of(books, account) for account in (operation.by, *operation.agreed_by)}
+        unagreed = [holding for holding in taken if signer_of(books, holding[16:]) not in agreeing]
+        self._require_covered(books, block, unagreed, locked.effective_day)  # It checks the units that are left.
 
 
 class SettleRule:

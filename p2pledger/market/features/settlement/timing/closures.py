@@ -9,6 +9,8 @@ a block no more than ``due_per_block`` allows, and a day reopened in time moves 
                               day to settle
     last day closed           the same
 
+No task is scheduled for a day that is known to be closed. So each failed attempt also counts the trade's days again.
+
 A postponement is not a settlement fail: the instruction stays *pending*.
 """
 
@@ -26,6 +28,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, truncate_rule_name
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 
@@ -44,6 +47,14 @@ def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
         expires_ms=max(row.expires_ms, expiry_ms(calendar, day)),
         moved=moved,
     )
+
+
+def without_closed_days(books: Books, block: BlockContext, row: InstructionRow) -> InstructionRow:
+    """Return a failing trade's row with one more day to settle for each closed one. Nothing is written."""
+    calendar = require_calendar(books, row.calendar)
+    if not calendar.closed_days or row.is_locked or not block.has(Gate.CLOSURES_EXTEND_FAILS):
+        return row
+    return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, row.effective_day)))
 
 
 def is_postponed(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
