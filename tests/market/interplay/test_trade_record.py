@@ -42,7 +42,7 @@ from tests.market.features.settlement.sides import (
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY, calendar, instruct, leg, state
+from tests.market.trading import TODAY, calendar, instruct, leg, marked, state
 
 CAROL = account("carol")
 
@@ -89,7 +89,7 @@ def test_a_charge_does_not_escape_a_permission_on_amounts(way):
 def test_huge_added_charges_break_no_rule_and_no_view():
     world, payment = with_venue(), leg("bob", "dave", CASH, 2**64 - 1)
     send(world, sale())
-    world.judged(with_legs(purchase(), payment, payment), "bob")
+    world.judged(marked(with_legs(purchase(), payment, payment), 2, 3), "bob")
     audit(world)
     assert bought(world) == 7
     audit(world)

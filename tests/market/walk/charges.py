@@ -17,6 +17,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from tests.market.market_world import account
+from tests.market.trading import marked
 
 if TYPE_CHECKING:
     from tests.market.walk.room import Room
@@ -36,7 +37,10 @@ def with_charges(room: Room, made: Instruct) -> Instruct:
     charges += [Leg(buyer, TAX_OFFICE, money, amount + 2)] * (bits >> 1 & 1)
     charges += [Leg(VENUE, buyer, money, 1)] * (made.origin is Origin.VENUE and bits >> 2 & 1)
     legs = (*charges, *made.legs) if bits >> 3 & 1 else (*made.legs, *charges)
-    return replace(made, leg_count=len(legs), legs=legs)
+    made = replace(made, leg_count=len(legs), legs=legs)
+    if room.stage.rules_version < 10 or (amount + 3 <= payment.amount and bits >> 6 & 1):
+        return made
+    return marked(made, *(number for number, leg in enumerate(legs) if leg in charges))
 
 
 def add_ways(ways: Ways, before: Books, after: Books) -> None:

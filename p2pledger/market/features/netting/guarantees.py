@@ -247,7 +247,14 @@ def novate_within_caps(
             return {}
     mark = books.savepoint() if excesses else None
     end_fail(books, block, trade.identifier, trade.row)
-    sides = novate(books, market, trade, own_references=True, marks_holds=block.has(Gate.SIDES_CAN_BE_WITHDRAWN))
+    sides = novate(
+        books,
+        market,
+        trade,
+        own_references=True,
+        marks_holds=block.has(Gate.SIDES_CAN_BE_WITHDRAWN),
+        passes_added_charges=block.has(Gate.DEFINED_PRICE),
+    )
     list_cancellation(books, block, trade.identifier, trade.row.trade_day)
     collect_added_charges(books, block, trade.identifier)
     for account, side in list(sides.items()):

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import product
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
@@ -39,6 +38,7 @@ from p2pledger.market.features.settlement.rows import (
     reference_of_side,
     with_due,
 )
+from p2pledger.market.features.settlement.trade.added_charges import side_with_charge, unsettled_charges
 from p2pledger.market.features.settlement.trade.parts import pass_consent
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.rule import require_asset
@@ -103,22 +103,20 @@ def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) ->
             yield replace(each, leg=replace(each.leg, giver=central))
 
 
-def _side_with(books: Books, charge: LegRow, accounts: Sequence[bytes]) -> bytes:
-    """Return the account whose side takes a charge: its payer, else its payee, else an account of their firms."""
-    for same in (bytes, partial(holder_of, books)):
-        for end, account in product((charge.giver, charge.taker), accounts):
-            if same(end) == same(account):
-                return account
-    return accounts[0]
-
-
 def novate(
-    books: Books, market: MarketRow, trade: PrincipalTrade, *, own_references: bool = False, marks_holds: bool = False
+    books: Books,
+    market: MarketRow,
+    trade: PrincipalTrade,
+    *,
+    own_references: bool = False,
+    marks_holds: bool = False,
+    passes_added_charges: bool = False,
 ) -> dict[bytes, PrincipalTrade]:
     """Replace a guaranteed trade by one side for each account, and return these sides. They are due when the trade was.
 
     With ``own_references``, a side of a matched pair keeps the reference of its own half, not that of the principal.
     With ``marks_holds``, a hold that a conflicting side has passed can still be taken back.
+    With ``passes_added_charges``, the sides take over the added charges too, as far as no part has earned them.
     """
     central, row = market.central_counterparty, trade.row
     legs_by_account: dict[bytes, list[LegRow]] = {}
@@ -129,7 +127,8 @@ def novate(
     pair = books.row(InstructionRow, row.pair) if own_references and row.pair else None
     sides: dict[bytes, PrincipalTrade] = {}
     former = former_legs(books, trade.identifier, row)
-    charges = [(_side_with(books, each, list(legs_by_account)), each) for each in charges_of(trade.legs)]
+    added = unsettled_charges(books, trade.identifier, row.added_charges) if passes_added_charges else []
+    charges = [(side_with_charge(books, each, trade.legs), each) for each in (*charges_of(trade.legs), *added)]
     for account, legs in legs_by_account.items():
         identifier = side_id(trade.identifier, account)
         affirmation = books.row(AffirmationRow, affirmation_key(trade.identifier, account)) or AffirmationRow()

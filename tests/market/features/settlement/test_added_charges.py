@@ -5,16 +5,20 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.features.settlement.rows import legs_of
+from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.views.reports import cash_flows, exposure
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.fails import AllocateBlock, Allocation
+from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart
 from p2pledger.primitives.market.instructions import Cancel, Leg
+from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.views import InstructionStatement
 from tests.market.closing import close
+from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
 from tests.market.features.governance.council import enact
 from tests.market.features.netting import house
 from tests.market.features.netting.house import cleared
@@ -23,7 +27,7 @@ from tests.market.features.settlement.fails import ALICE, BOB, CSDC, DAVE, allow
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY, at, instruct, salt
+from tests.market.trading import TODAY, at, instruct, salt, state
 
 COURT = account("court")
 
@@ -56,19 +60,30 @@ def test_the_unpaid_rest_is_owed_and_collected():
     assert (world.free("court", CASH) - before, world.free("bob", CASH), owed(world)) == (300, 300, [])
 
 
-@pytest.mark.parametrize("has_part", [False, True], ids=["nothing has settled", "a part has settled"])
-def test_a_cancelled_trade_is_charged_only_after_a_part(has_part):
+@pytest.mark.parametrize(
+    ("versions", "has_part", "paid"),
+    [
+        pytest.param((10, 10), False, (0, 0), id="nothing has settled"),
+        pytest.param((10, 10), True, (75, 5), id="a quarter has settled"),
+        pytest.param((9, 10), True, (75, 5), id="before the upgrade"),
+        pytest.param((9, 9), False, (0, 0), id="nothing, under version 9"),
+        pytest.param((9, 9), True, (303, 20), id="a quarter, under version 9"),
+    ],
+)
+def test_a_cancelled_trade_is_charged_for_its_parts(versions, has_part, paid):
     world = market()
+    world.rules_version = versions[0]
     if has_part:
         allow(world)
     trade, before = sold(world, 4_000, 200_000), world.free("court", CASH)
-    add_duty(world, trade, 300)
+    add_duty(world, trade, 303)
     run(world, at(TODAY, 15))
     assert (world.free("bob", SHARE), world.free("court", CASH)) == (1_000 * has_part, before)
+    world.rules_version = versions[1]
     world.do([Cancel(trade, ALICE), Cancel(trade, BOB)], "alice", "bob")
-    assert world.free("court", CASH) - before == 300 * has_part
+    assert world.free("court", CASH) - before == paid[0]
     add_duty(world, trade, 20, ALICE)
-    assert (world.free("court", CASH) - before, owed(world)) == (320 * has_part, [])
+    assert (world.free("court", CASH) - before, owed(world)) == (sum(paid), [])
 
 
 def customers_of_bob(world, count, cash):
@@ -117,6 +132,69 @@ def test_a_novated_trade_pays_its_added_charges_once():
     world.do(Issue(CASH, BOB, 1_000), "icbc")
     house.run(world, at(TODAY, 14))
     assert (world.free("bob", BOND), world.free("court", CASH) - before, owed(world)) == (10, 30, [])
+
+
+@pytest.mark.parametrize(("rules_version", "paid_at_novation"), [(9, 30), (10, 0)])
+@pytest.mark.parametrize("is_late", [False, True], ids=["before the novation", "afterwards"])
+def test_after_a_novation_an_added_charge_is_paid_with_its_payers_side(is_late, rules_version, paid_at_novation):
+    world = cleared()
+    world.rules_version = rules_version
+    trade, before = house.trade(world, "alice", "bob"), world.free("court", CASH)
+    if not is_late:
+        add_duty(world, trade, 30)
+    house.run(world)
+    if is_late:
+        add_duty(world, trade, 30)
+    assert state(world, side_id(trade, BOB)).is_open
+    assert world.free("court", CASH) - before + sum(amount for *_, amount in owed(world)) == paid_at_novation
+    world.do(Issue(CASH, BOB, 1_030), "icbc")
+    house.run(world, at(TODAY, 14))
+    assert (world.free("bob", BOND), world.free("court", CASH) - before, owed(world)) == (10, 30, [])
+
+
+def test_a_charge_that_is_added_after_the_novated_side_has_settled_is_paid_at_once():
+    world = cleared()
+    trade, before = house.trade(world, "alice", "bob"), world.free("court", CASH)
+    house.run(world)
+    add_duty(world, trade, 30, ALICE)
+    assert (state(world, side_id(trade, ALICE)).is_open, world.free("court", CASH) - before) == (False, 30)
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before the allocation", "afterwards"])
+def test_a_block_pays_for_its_own_part_and_its_allocations_share_the_rest(is_late):
+    world = market()
+    allow(world)
+    funds = customers_of_bob(world, 2, 30_000)
+    trade = sold(world, 12, 60_000)
+    if not is_late:
+        add_duty(world, trade, 302)
+    world.wait_until(at(TODAY, 9))
+    world.do(SettlePart(trade, BOB, SHARE, 3), "bob")
+    before = world.free("bob", CASH)
+    shares = Allocation(funds[0], 4), Allocation(funds[1], 5)
+    world.do(AllocateBlock(trade, BOB, SHARE, shares, (ALICE,)), "bob", "alice")
+    if is_late:
+        add_duty(world, trade, 302)
+    assert before - world.free("bob", CASH) == 75
+    run(world, at(TODAY, 15))
+    assert [world.books.holding(CASH, each).free for each in funds] == [10_000 - 100, 5_000 - 127]
+    assert (world.free("court", CASH), owed(world)) == (302, [])
+
+
+def test_the_settled_share_survives_a_split():
+    world = market()
+    allow(world)
+    trade = sold(world, 4_000, 200_000)
+    add_duty(world, trade, 800)
+    run(world, at(TODAY, 15))  # A quarter settles.
+    reorganise(world, MANDATORY["split"])
+    [delivery, _] = legs_of(world.books, trade)
+    world.do(Issue(SHARE, ALICE, delivery.amount // 3), "issuer")
+    run(world, at(TODAY + 1, 15))  # And another.
+    world.do([Cancel(trade, ALICE), Cancel(trade, BOB)], "alice", "bob")
+    assert delivery.amount != 3_000
+    assert world.free("court", CASH) == 400
+    assert world.row(Pieces, Pieces.key(trade)).agreed == (4_000, 200_000)
 
 
 def test_exposure_and_the_cash_ladder_have_it_for_its_two_ends_only():

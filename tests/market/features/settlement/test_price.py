@@ -8,17 +8,21 @@ import pytest
 
 from p2pledger import core
 from p2pledger.market.features.settlement.legs.fees import digest_for
+from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
-from p2pledger.primitives.market.instructions import AddLegs, LegLabel
+from p2pledger.primitives.market.fails import AllowPartial
+from p2pledger.primitives.market.instructions import AddLegs, Cancel, LegLabel
 from p2pledger.primitives.responses.matching import Affirmation
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
 from tests.market.features.settlement.priced import (
     SSE,
+    changes,
     charge_numbers,
     corrected,
     founded,
+    holdings,
     judged,
     read_legs,
     report,
@@ -293,11 +297,19 @@ def test_a_late_report_adds_only_the_charges_of_other_payers():
     world = founded()
     send(world, side("a/1", "a/2", f"{CROSS}, a/1>tax 5", "T"), side("a/2", "a/1", CROSS, "T"))
     assert settled(world)["tax"] == 5
-    before = world.books.holding(read_legs(CROSS)[0][1].asset, ACCOUNTS["a/2"]).free
-    send(world, made := report(f"{CROSS}, a/2>tax 5, a/1>tax 5"))
-    trade = state(world, state(world, made.id).pair)
-    assert [(each.giver, each.amount) for each in trade.added_charges] == [(ACCOUNTS["a/2"], 5)]
-    assert world.books.holding(trade.added_charges[0].asset, ACCOUNTS["a/2"]).free == before - 5
+    before = holdings(world)
+    send(world, report(f"{CROSS}, a/2>tax 5, a/1>tax 5"))
+    assert changes(world, before) == {"a/2": -5, "tax": 5}
+
+
+def test_a_report_in_other_accounts_does_not_add_the_firms_charge_again():
+    world = founded()
+    send(world, side("a", "b", f"{SALE}, a>tax 5", "T"), side("b", "a", SALE, "T"))
+    assert settled(world)["tax"] == 5
+    before = holdings(world)
+    send(world, made := report("a/1>b 7 shares, b>a/1 700, a/1>tax 6"))
+    world.do([Cancel(made.id, ACCOUNTS[name]) for name in ("a/1", "b")], "a", "b")  # It is their trade.
+    assert changes(world, before) == {"a/1": -1, "tax": 1}
 
 
 @pytest.mark.parametrize(
@@ -315,6 +327,26 @@ def test_affirming_with_an_own_reference_copies_the_labels(made, stated, expecte
     answer = seen(world, Affirmation, "affirmation", made.id, ACCOUNTS["b"], "MINE", "", b"", reader="b")
     send(world, own := decode_operation(answer.operation))
     assert ((own.legs, own.labels), status(world, own)) == (read_legs(stated), expected)
+
+
+@pytest.mark.parametrize("is_reported", [False, True], ids=["each side states its own", "a report states both"])
+def test_both_firms_pay_their_duty_on_the_delivered_quantity(is_reported):
+    world, legs = founded(), "a/1>b/1 4000 shares, b/1>a/1 8000"
+    world.do([AllowPartial(ACCOUNTS[name], True) for name in ("a/1", "b/1")], "a", "b")
+    send(world, *[report(f"{legs}, a/1>tax 40, b/1>tax 80")] * is_reported)
+    send(world, sold := side("a/1", "b/1", f"{legs}, a/1>tax 40", "T"), side("b/1", "a/1", f"{legs}, b/1>tax 80", "T"))
+    before = holdings(world)
+    settled(world)
+    world.do([Cancel(sold.id, ACCOUNTS[name]) for name in ("a/1", "b/1")], "a", "b")
+    assert changes(world, before) == {"a/1 shares": -1_000, "b/1 shares": 1_000, "a/1": 1_990, "b/1": -2_020, "tax": 30}
+
+
+def test_after_a_part_a_customers_side_does_not_get_the_other_customers_charge():
+    world, legs = founded(), "a/1>a/2 4000 shares, a/2>a/1 8000"
+    world.do([AllowPartial(ACCOUNTS[name], True) for name in ("a/1", "a/2")], "a")
+    send(world, side("a/1", "a/2", f"{legs}, a/1>tax 40"), bought := side("a/2", "a/1", f"{legs}, a/2>tax 80"))
+    assert settled(world)["tax"] == 10
+    assert ACCOUNTS["a/1"] not in [leg.giver for leg in legs_of(world.books, bought.id) if leg.is_charge]
 
 
 # Closed networks

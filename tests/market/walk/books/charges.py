@@ -1,14 +1,17 @@
 """Each charge is paid or owed exactly once, when it falls due (docs/market/charges.md).
 
-A trade's own charges fall due when it settles. Added ones also do when it is novated, or ends after a part. A market
-that nets cash alone may wait for its cycle, and so may a side that settles gross on its novation during a close. No
-charge enters a cycle, bears a penalty, or is lost in a novation.
+A trade's own charges fall due when it settles. Added ones do when it ends, by the quantity that has settled; under
+version 9 in full, if it is novated or ends after a part. A market that nets cash alone may wait for its cycle, and so
+may a side that settles gross on its novation during a close. No charge enters a cycle, bears a penalty, or is lost in a
+novation.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from fractions import Fraction
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import MarketRow, market_of
@@ -16,8 +19,9 @@ from p2pledger.market.features.netting.cycles import CycleRow, Entry, Phase, cyc
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
-from p2pledger.market.features.settlement.trade.parts import Pieces
+from p2pledger.market.features.settlement.trade.parts import Pieces, open_share
 from p2pledger.market.holdings.movement import Cause
+from p2pledger.market.reading.causes import is_money
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.netting import NettingMode, side_id
 from p2pledger.primitives.market.obligations import SetOffObligations, WriteOffObligation
@@ -44,13 +48,26 @@ def _by_route(legs: Iterable[LegRow]) -> Counter[Route]:
     return amounts
 
 
-def _due(books: Books, trade: bytes, row: InstructionRow | None) -> Counter[Route]:
+def _earned(books: Books, trade: bytes, row: InstructionRow) -> Counter[Route]:
+    """Return the share of a trade's added charges that falls to its parts."""
+    pieces, share = books.row(Pieces, Pieces.key(trade)) or Pieces(), 0
+    if pieces.parts and row.transformed_ms:  # The parts' units may be other ones.
+        share = 1 - open_share(books, trade)
+    elif pieces.parts:
+        [rest] = (leg.amount for leg in legs_of(books, trade) if not is_money(books, leg.asset))
+        share = Fraction(pieces.settled, pieces.settled + rest)
+    return +_by_route(replace(each, amount=int(each.amount * share)) for each in row.added_charges)
+
+
+def _due(books: Books, trade: bytes, row: InstructionRow | None, rules_version: int) -> Counter[Route]:
     """Return the charges of a trade that have fallen due so far."""
     if row is None or row.is_open or not row.is_principal:
         return Counter()
     if row.settlement is Settlement.SETTLED:
         return _by_route([*(leg for leg in legs_of(books, trade) if leg.is_charge), *row.added_charges])
     pieces = books.row(Pieces, Pieces.key(trade)) or Pieces()
+    if rules_version >= 10 and (pieces.shares or not pieces.allocations):
+        return _earned(books, trade, row)
     is_due = row.rule == NOVATED or (pieces.parts + pieces.allocations > 0 and not pieces.shares)
     return _by_route(row.added_charges if is_due else ())
 
@@ -78,13 +95,14 @@ class Charges:
         if block.rules_version < 9:
             return
         for trade, was, row in block.changed(InstructionRow):
-            if due := _due(block.after, trade, row) - _due(block.before, trade, was):
+            version = block.rules_version
+            if due := _due(block.after, trade, row, version) - _due(block.before, trade, was, version):
                 self._counts["charges: fell due"] += len(due)
                 self._open[trade].update(due)
                 if (market := market_of(block.after, row.calendar)) and _may_wait(block, market, trade, row):
                     self._cycles.setdefault(trade, (market.name, market.cycle))
             if row and row.rule == NOVATED and row.is_principal and not (was and was.rule == NOVATED):
-                yield from self._novation(block.after, trade)
+                yield from self._novation(block.after, trade, row, version)
         self._enter_payments(block)
         for trade, amounts in list(self._open.items()):
             market, cycle = self._cycles.get(trade, ("", 0))
@@ -118,11 +136,13 @@ class Charges:
                 self._counts["charges: owed"] += amount > 0
                 self._open[trade][route] -= amount
 
-    def _novation(self, books: Books, trade: bytes) -> Iterator[str]:
+    def _novation(self, books: Books, trade: bytes, row: InstructionRow, rules_version: int) -> Iterator[str]:
         legs = legs_of(books, trade)
         accounts = {end for leg in legs if not leg.is_charge for end in (leg.giver, leg.taker)}
         sides = [books.row(InstructionRow, side_id(trade, each)) for each in accounts]
         charges = _by_route(leg for leg in legs if leg.is_charge)
+        if rules_version >= 10:
+            charges += _by_route(row.added_charges) - _earned(books, trade, row)
         self._counts["charges: novated"] += len(charges)
         if _by_route(each for side in sides for each in side.added_charges) != charges:
             yield "a novation has changed a trade's charges"

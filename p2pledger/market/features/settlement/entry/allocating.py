@@ -173,7 +173,9 @@ def _add_allocations(
         cut, rest = rest.cut(allocation.quantity)
         swap = {operation.account: allocation.account}
         legs = [replace(x, giver=swap.get(x.giver, x.giver), taker=swap.get(x.taker, x.taker)) for x in cut]
-        piece = add_piece(books, identifier, row, number, legs, reference)
+        piece = add_piece(
+            books, identifier, row, number, legs, reference, swap if block.has(Gate.DEFINED_PRICE) else {}
+        )
         pass_credit(books, identifier, row, piece, numbers)
         cut_former_legs(books, identifier, row, piece, allocation.quantity, whole, swap)
         made = with_participant(books, piece, require_instruction(books, piece), allocation.account, affirmed=True)

@@ -11,7 +11,7 @@ of the amount still owed, rounded down. The last part carries the remainder, so 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from fractions import Fraction
 from typing import Annotated, ClassVar, Final
 
@@ -20,7 +20,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
-from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, legs_to_fund, principal_legs
+from p2pledger.market.features.settlement.legs.charges import charge_key, charges_of, legs_to_fund, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import cut_former_legs
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.rows import (
     leg_key,
     legs_of,
     participants_of,
+    price_height,
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade.trade_keys import keep_agreed_legs
@@ -82,6 +83,11 @@ class Pieces(PartRow):
     """The allocations, by which the block's added charges are shared (``added_charges.py``)."""
     replacements: Annotated[tuple[bytes, ...], since(9)] = ()
     """For each allocation that its firms had matched already: its identifier and that trade's, joined."""
+    open_share: Annotated[tuple[bytes, ...], since(10)] = ()
+    """The share of the trade that no part has settled, as a big-endian numerator and denominator. Unlike ``settled``,
+    it survives a split."""
+    agreed: Annotated[tuple[int, ...], since(10)] = ()
+    """The amounts of the legs before the first part, so that views need not read the parts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,7 +259,13 @@ def cut_off_part(
     require_consent(books, identifier, row, trade.sides, trade.delivery.asset, quantity)
     legs, rest = trade.cut(quantity)
     before = books.row(Pieces, Pieces.key(identifier)) or Pieces()
-    books.put(Pieces, Pieces.key(identifier), Pieces(before.parts + 1, 0, before.settled + quantity))
+    after = Pieces(before.parts + 1, 0, before.settled + quantity)
+    if price_height(books):
+        share = open_share(books, identifier) * Fraction(rest.delivery.amount, trade.delivery.amount)
+        terms = tuple([each.to_bytes(-(-each.bit_length() // 8)) for each in share.as_integer_ratio()])
+        agreed = before.agreed if before.parts else tuple([leg.amount for leg in trade.legs])
+        after = replace(after, open_share=terms, agreed=agreed)
+    books.put(Pieces, Pieces.key(identifier), after)
     keep_agreed_legs(books, identifier, row)
     write_legs(books, identifier, row, rest.legs)
     if row.pair:
@@ -264,13 +276,36 @@ def cut_off_part(
     return part
 
 
+def open_share(books: Books, identifier: bytes) -> Fraction:
+    """Return the share of a trade that its parts have not settled.
+
+    If they are all from before rules version 10, it follows from the quantities, or is 0 if the delivery has gone.
+    """
+    pieces = books.row(Pieces, Pieces.key(identifier))
+    if pieces is None or not pieces.parts:
+        return Fraction(1)
+    if pieces.open_share:
+        return Fraction(*map(int.from_bytes, pieces.open_share))
+    deliveries = (
+        leg for leg in legs_of(books, identifier) if require_asset(books, leg.asset).kind is AssetKind.SECURITY
+    )
+    quantity = next((leg.amount for leg in deliveries), 0)
+    return Fraction(quantity, quantity + pieces.settled)
+
+
 def add_piece(
-    books: Books, identifier: TradeId, row: InstructionRow, number: int, legs: Sequence[LegRow], reference: str = ""
+    books: Books,
+    identifier: TradeId,
+    row: InstructionRow,
+    number: int,
+    legs: Sequence[LegRow],
+    reference: str = "",
+    heirs: Mapping[bytes, bytes] | None = None,
 ) -> TradeId:
     """Create a part or an allocation as a copy of an instruction with other legs, and return its identifier.
 
     The copy is not scheduled. Both instructions of a matched pair are copied. ``reference`` is the pair's common one,
-    which names the principal's copy, and so the trade.
+    which names the principal's copy, and so the trade. ``heirs`` maps accounts to those that replace them in ``legs``.
     """
     suffix = f"/{number}"
     for source in filter(None, (identifier, row.pair)):
@@ -283,19 +318,24 @@ def add_piece(
             books,
             piece,
             replace(whole, reference=name + suffix, own_reference="", pair=pair, cancels=0, due_kind=0, due_ms=0),
-            legs if source == identifier else stated_by(books, source, legs),
+            legs if source == identifier else stated_by(books, source, legs, heirs),
         )
         for account, affirmation in list(participants_of(books, source)):
             books.put(AffirmationRow, affirmation_key(piece, account), replace(affirmation, cancels=False))
     return TradeId(part_id(identifier, number))
 
 
-def stated_by(books: Books, half: bytes, legs: Sequence[LegRow]) -> list[LegRow]:
+def stated_by(
+    books: Books, half: bytes, legs: Sequence[LegRow], heirs: Mapping[bytes, bytes] | None = None
+) -> list[LegRow]:
     """Return a trade's new legs for the second half of its pair. Its sender must not learn the other firm's charges."""
     if not charges_of(legs):
         return list(legs)
-    stated = {firm_route(books, leg) for leg in legs_of(books, half)}
-    return [leg for leg in legs if not leg.is_charge or firm_route(books, leg) in stated]
+    own = legs_of(books, half)
+    if heirs:
+        own = [replace(x, giver=heirs.get(x.giver, x.giver), taker=heirs.get(x.taker, x.taker)) for x in own]
+    stated = {charge_key(books, leg) for leg in own}
+    return [leg for leg in legs if not leg.is_charge or charge_key(books, leg) in stated]
 
 
 def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> None:
