@@ -306,15 +306,43 @@ static int may_have_trade(struct p2l_trade_key *key, const struct p2l_state *sta
            p2l_trade_key_lists_any(key, state, P2L_BOTH_FIRMS, nullptr);
 }
 
+static int count_charges(const struct p2l_leg *legs, int count)
+{
+    int charges = 0;
+    while (count-- > 0)
+        charges += legs[count].is_charge;
+    return charges;
+}
+
+/* Whether one of two classes may list a trade under the second key of sought_terms in trade_keys.py. */
+static int may_equal_earlier_trade(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_instruction *row,
+                                   const struct p2l_leg *legs, const uint64_t *kinds, int count, int class, int other_class)
+{
+    const uint8_t *venue = row->origin == ORIGIN_VENUE ? row->by : row->venue_size > 0 ? row->venue : nullptr;
+    struct p2l_leg inferred[P2L_LEGS_MAX];
+    struct p2l_terms_key terms;
+    if (count_charges(legs, count) == 0 && (count == 1 || p2l_is_plain_exchange(legs, count)))
+        return 0;
+    if (p2l_price_height(state) <= 1)
+        return 0;
+    for (int i = 0; i < count; i++) {
+        inferred[i] = legs[i];
+        inferred[i].is_charge = 0;
+    }
+    return !p2l_charges_infer(state, inferred, kinds, count, venue) || !p2l_terms_key_make(&terms, key, state, row, inferred, count) ||
+           p2l_terms_key_lists_any(&terms, state, class) || (other_class != class && p2l_terms_key_lists_any(&terms, state, other_class));
+}
+
 /* Whether a side has the terms of a venue's trade or an allocation that its firm has not booked, or that is unknown. */
 static int may_have_equal_trade(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_instruction *row,
-                                const struct p2l_leg *legs, int count)
+                                const struct p2l_leg *legs, const uint64_t *kinds, int count)
 {
     struct p2l_terms_key terms;
     if (!p2l_has_prefix(state, SHARED, key->row_key, P2L_TRADE_DATE_PREFIX))
         return 0;
     return !p2l_terms_key_make(&terms, key, state, row, legs, count) || p2l_terms_key_lists_any(&terms, state, key->sender_bit) ||
-           p2l_terms_key_lists_any(&terms, state, P2L_BOTH_FIRMS);
+           p2l_terms_key_lists_any(&terms, state, P2L_BOTH_FIRMS) ||
+           may_equal_earlier_trade(state, key, row, legs, kinds, count, key->sender_bit, P2L_BOTH_FIRMS);
 }
 
 /* Whether doubted_trade in decision.py may find one for a waiting instruction. */
@@ -328,7 +356,7 @@ static int may_be_in_doubt(const struct p2l_dealings *dealings, const struct p2l
         return 0;
     has_key = p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count);
     return has_key < 0 ||
-           (has_key && (may_be_relabelled(dealings, row, legs, count) || may_have_equal_trade(state, &key, row, legs, count)));
+           (has_key && (may_be_relabelled(dealings, row, legs, count) || may_have_equal_trade(state, &key, row, legs, kinds, count)));
 }
 
 /* place_report in venue_reports.py, for a report that no instruction of its firms concerns. */
@@ -354,6 +382,7 @@ static int list_venue_trade(struct p2l_dealings *dealings, const struct p2l_inst
     if (p2l_trade_key_is_being_rekeyed(&key, state) || !p2l_terms_key_make(&terms, &key, state, row, legs, count))
         return 0;
     return !p2l_terms_key_concerns_report(&terms, state, links_exactly(dealings)) &&
+           !may_equal_earlier_trade(state, &key, row, legs, kinds, count, P2L_UNREPORTED, P2L_UNREPORTED) &&
            p2l_terms_key_list(&terms, &key, journal, P2L_BOTH_FIRMS, row->id);
 }
 
@@ -379,6 +408,26 @@ static int sells(const struct p2l_state *state, const struct p2l_instruction *ro
         return found ? 0 : p2l_same_party(state, by, broker);
     }
     return 0;
+}
+
+/* _sells_through_agent in pairing.py: 1, 0, or -1 if that cannot be read. */
+static int sells_through_agent(const struct p2l_state *state, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                               const uint64_t *kinds, int count)
+{
+    const struct p2l_leg *delivery = nullptr;
+    const uint8_t *ours, *deliverer, *receiver;
+    int has_price = 0;
+    for (int i = 0; i < count; i++) {
+        has_price |= kinds[i] == KIND_MONEY && !legs[i].is_charge;
+        if (kinds[i] != KIND_MONEY && delivery == nullptr)
+            delivery = &legs[i];
+    }
+    if (delivery == nullptr || !has_price)
+        return 0;
+    if (!p2l_holder_of(state, row->by, &ours) || !p2l_holder_of(state, delivery->deliverer, &deliverer) ||
+        !p2l_holder_of(state, delivery->receiver, &receiver))
+        return -1;
+    return (memcmp(ours, deliverer, 32) == 0 && memcmp(ours, receiver, 32) != 0) || memcmp(row->by, delivery->deliverer, 32) == 0;
 }
 
 /* What the participants of the follower have said counts for the principal too. */
@@ -474,14 +523,6 @@ static int is_able_to_trade(const struct p2l_dealings *dealings, const struct p2
         if (!may_trade(state, legs[i].deliverer) || !may_trade(state, legs[i].receiver))
             return 0;
     return may_trade(state, row->by) && !p2l_names_defaulter(dealings, row);
-}
-
-static int count_charges(const struct p2l_leg *legs, int count)
-{
-    int charges = 0;
-    while (count-- > 0)
-        charges += legs[count].is_charge;
-    return charges;
 }
 
 /* The counterpart was found: the seller's instruction becomes the principal; without one, that which came first. */
@@ -698,12 +739,12 @@ static int wait_for_report(struct p2l_dealings *dealings, struct p2l_trade_key *
 
 /* Whether decide_side in decision.py finds nothing to compare. */
 static int is_new(const struct p2l_state *state, struct p2l_trade_key *key, const struct p2l_instruction *row,
-                  const struct p2l_leg *legs, int count)
+                  const struct p2l_leg *legs, const uint64_t *kinds, int count)
 {
     const int seeks_terms = !key->has_reference || (row->venue_size == 0 && !row->is_otc);
     if (key->has_reference ? may_have_trade(key, state) : p2l_trade_key_is_being_rekeyed(key, state))
         return 0;
-    return !(seeks_terms && may_have_equal_trade(state, key, row, legs, count));
+    return !(seeks_terms && may_have_equal_trade(state, key, row, legs, kinds, count));
 }
 
 /* place_instruction in placing.py, and match_by_account before it. */
@@ -721,7 +762,7 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
     if (knows_places(dealings)) {
         has_key = is_side(row) ? p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count) : 0;
         if (has_key < 0 || !p2l_firms_set_clients(row, legs, count) || !may_instruct_charges(dealings, row, legs, count) ||
-            (has_key ? !is_new(state, &key, row, legs, count) : row->venue_size > 0 || row->is_otc))
+            (has_key ? !is_new(state, &key, row, legs, kinds, count) : row->venue_size > 0 || row->is_otc))
             return 0;
         if (row->venue_size > 0)
             return wait_for_report(dealings, &key, row, legs, count);
@@ -740,6 +781,8 @@ static int place(struct p2l_dealings *dealings, const struct p2l_calendar *calen
     if (!is_found)
         return wait_for_counterpart(dealings, row, &mine);
     is_selling = sells(state, row, legs, kinds, count);
+    if (is_selling == 0 && dealings->rules_version >= GATE_DEFINED_PRICE)
+        is_selling = sells_through_agent(state, row, legs, kinds, count);
     if (is_selling >= 0 && join_seller(dealings, calendar, row, is_selling, count_charges(legs, count) > 0, found))
         return 1;
     if (knows_places(dealings) && is_side(row))

@@ -270,12 +270,18 @@ static int read_upgrade(struct p2l_span row, struct upgrade *upgrade)
            (version < 3 || p2l_read_uint(&reader, &upgrade->price_height));
 }
 
-int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row)
+uint64_t p2l_price_height(const struct p2l_state *state)
 {
     struct p2l_span found;
     struct upgrade upgrade;
-    return p2l_state_width(state, SHARED) == sizeof UPGRADE_KEY && p2l_state_get(state, SHARED, UPGRADE_KEY, &found) &&
-           read_upgrade(found, &upgrade) && upgrade.price_height > 0 && upgrade.price_height <= row->entry.height;
+    const int has_row = p2l_state_width(state, SHARED) == sizeof UPGRADE_KEY && p2l_state_get(state, SHARED, UPGRADE_KEY, &found);
+    return has_row && read_upgrade(found, &upgrade) ? upgrade.price_height : 0;
+}
+
+int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row)
+{
+    const uint64_t height = p2l_price_height(state);
+    return height > 0 && height <= row->entry.height;
 }
 
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state)

@@ -56,7 +56,8 @@ int p2l_trade_key_list(struct p2l_trade_key *key, struct p2l_journal *journal, i
 int p2l_trade_key_may_be_earlier(const struct p2l_trade_key *key, const struct p2l_state *state);
 /* Writes an empty MatchingUpgrade, unless there is one. 0 for a side with a common reference that was due before it. */
 int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instruction *row, uint64_t rules_version);
-/* has_defined_price in settlement/rows.py. */
+/* price_height and has_defined_price in settlement/rows.py. */
+uint64_t p2l_price_height(const struct p2l_state *state);
 int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row);
 
 /* Whether the index of references may list an instruction under this subject. */

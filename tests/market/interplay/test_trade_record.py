@@ -55,7 +55,7 @@ def test_a_side_of_an_allocated_block_cannot_spend_the_money_of_its_allocations(
     world = with_venue()
     send(world, block := venue_trade())
     world.do(AllocateBlock(block.id, BOB, BOND, (Allocation(CAROL, 7),), (ALICE,)), "bob", "alice", "carol")
-    world.judged(with_legs(purchase(reference="T"), leg("bob", "dave", CASH, 40_000)), "bob")
+    world.judged(marked(with_legs(purchase(reference="T"), leg("bob", "dave", CASH, 40_000)), 2), "bob")
     world.pass_days(4)
     assert world.free("carol", CASH) == 50_000 - 700
 
@@ -68,7 +68,7 @@ def test_an_account_with_its_own_keys_pays_no_charge_that_it_has_not_seen():
     legs = Leg(ALICE, fund, BOND, 7), Leg(fund, ALICE, CASH, 700)
     send(world, sold := replace(sale(), legs=legs))
     world.do(Affirm(sold.id, fund, sold.digest), "carol", "fund")
-    world.judged(with_legs(replace(purchase(), legs=legs), Leg(fund, account("dave"), CASH, 40_000)), "bob")
+    world.judged(marked(with_legs(replace(purchase(), legs=legs), Leg(fund, account("dave"), CASH, 40_000)), 2), "bob")
     world.pass_days(4)
     assert world.free("dave", CASH) == 0
 
@@ -80,8 +80,8 @@ def test_a_charge_does_not_escape_a_permission_on_amounts(way):
     terms = Effect.DENY, RoleNumber(0), b"", (Instruct.code,), "", register_of(CASH), 1_000
     world.do(SetPermission(account("operator"), "size", *terms), "operator")
     first = {"own leg": with_legs(sale(), payment), "second half": sale(), "linked side": venue_trade()}[way]
-    world.judged(first, SIGNERS[first.by])
-    world.judged(with_legs(purchase(reference="T"), payment), "bob")
+    world.judged(marked(first, 2), SIGNERS[first.by])
+    world.judged(marked(with_legs(purchase(reference="T"), payment), 2), "bob")
     world.pass_days(4)
     assert world.free("dave", CASH) == 0
 

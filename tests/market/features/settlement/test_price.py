@@ -138,6 +138,15 @@ def test_sides_that_disagree_about_the_price_do_not_match():
     assert (status(world, sold), state(world, sold.id).reason) == ("waiting", "DMON")
 
 
+@pytest.mark.parametrize("order", [1, -1], ids=["seller first", "buyer first"])
+@pytest.mark.parametrize(("seller", "buyer"), [("a", "b"), ("a/1", "b/1"), ("a/1", "a/2")])
+def test_the_sellers_amount_settles_also_if_an_agent_receives_it(seller, buyer, order):
+    world, legs = founded(), f"{seller}>{buyer} 7 shares, {buyer}>agent {{}} price"
+    sides = side(seller, buyer, legs.format(700)), side(buyer, seller, legs.format(701))
+    send(world, *(replace(each, tolerance=2) for each in sides[::order]))
+    assert settled(world)["agent"] == 700
+
+
 def test_a_marked_side_keeps_its_labels_while_it_is_placed_again():
     world, legs = founded(), "a>b 7 shares, b>a 600 price, b>agent 400 price"
     world.do(SetLimit(ACCOUNTS["b"], ACCOUNTS["a"], LimitKind.COUNTERPARTY, SHARE, 6), "b")

@@ -1,5 +1,7 @@
 """Business from rules version 9 completes under the defined price (docs/operating/upgrading.md)."""
 
+from copy import copy
+
 import pytest
 
 from p2pledger.market.conditions.parties import Rekeying
@@ -80,6 +82,46 @@ def test_a_report_is_in_doubt_about_an_earlier_pair_with_such_a_fee():
     upgrade(world)
     send(world, made := report(SALE))
     assert state(world, made.id).conflict == sold.id
+
+
+UNCLEAR = {
+    "a duty beside an agent's price": ("a>b 7 shares, b>agent 700, b>tax 2", "b>agent 700 price, b>tax 2 charge"),
+    "a duty on a free delivery": ("a>b 7 shares, b>tax 2", "b>tax 2 charge"),
+    "a venue that deals": ("a>b 7 shares, b>sse 700, sse>a 690", "b>sse 700 price"),
+    "a split price": ("a>b 7 shares, b>a 100, b>agent 900", "b>a 100 price, b>agent 900 price"),
+}
+"""The legs of a report under version 9, and the payments as its buyer marks them."""
+
+
+@pytest.mark.parametrize("naming", [{"reference": "T"}, {"venue": SSE}], ids=["by reference", "by terms"])
+@pytest.mark.parametrize("name", UNCLEAR)
+def test_a_marked_side_links_to_an_earlier_trade_whose_price_was_inferred(name, naming):
+    world, (reported, payments) = founded(9), UNCLEAR[name]
+    send(world, report(reported))
+    expected = settled(copy(world))
+    upgrade(world)
+    send(world, bought := side("b", "a", f"a>b 7 shares, {payments}", **naming))
+    assert (status(world, bought), settled(world)) == ("linked", expected)
+
+
+@pytest.mark.parametrize("name", [name for name in UNCLEAR if "venue" not in name])
+@pytest.mark.parametrize("is_reported_first", [True, False], ids=["an earlier report", "an earlier pair"])
+def test_nor_does_such_a_trade_settle_again(name, is_reported_first):
+    world, (inferred, payments) = founded(9), UNCLEAR[name]
+    earlier, later = inferred, f"a>b 7 shares, {payments}"
+    send(world, *[report(earlier)] if is_reported_first else [side("a", "b", earlier), side("b", "a", earlier)])
+    upgrade(world)
+    send(world, *[side("a", "b", later), side("b", "a", later)] if is_reported_first else [report(later)])
+    assert settled(world)["b shares"] == 7
+
+
+def test_a_side_that_restates_a_third_firms_fee_is_in_doubt_before_the_pass(monkeypatch):
+    world = founded(9)
+    send(world, made := report(BILLED))
+    monkeypatch.setattr(rekeying, "_next_page", lambda books, account, after: [])
+    upgrade(world)
+    send(world, sold := side("a", "b", BILLED))
+    assert state(world, sold.id).conflict == made.id
 
 
 def test_a_waiting_side_gets_the_present_labels():

@@ -166,6 +166,13 @@ def comparison_legs(
     return infer_labels(books, legs, row.place_of_trade if venue is None else venue)
 
 
+def has_unclear_price(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+    """Return whether an instruction is from before rules version 10, and would need marks today."""
+    if is_bare_exchange(books, legs) or price_height(books) <= row.entry.height:
+        return False
+    return default_labelling(books, legs) is None
+
+
 def labels_of(books: Books, legs: Sequence[LegRow]) -> tuple[LegLabel, ...]:
     """Return the label of each labelled leg."""
     labels = [LegLabel.DELIVERY] * len(legs)

@@ -16,7 +16,7 @@ from p2pledger.market.features.settlement.legs.charges import (
     firm_route,
     principal_legs,
 )
-from p2pledger.market.features.settlement.legs.labels import comparison_legs
+from p2pledger.market.features.settlement.legs.labels import comparison_legs, has_unclear_price
 from p2pledger.market.features.settlement.rows import LegRow, has_defined_price, legs_of, price_height
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of
@@ -68,10 +68,14 @@ def compare_side(
     """Return the link of a side that has a trade's terms; None if they differ.
 
     The side must state the principal legs. It may omit charges, and add those that it pays itself.
+
+    The labels of a trade with an unclear price are only inferred. They need not be the side's, and so the side must
+    state just the legs between the two firms, as under rules version 9.
     """
     if side.row.settle_day != trade.row.settle_day:
         return None
-    venue, has_labels = trade.row.place_of_trade, bool(price_height(books))
+    venue = trade.row.place_of_trade
+    has_labels = bool(price_height(books)) and not has_unclear_price(books, trade.row, agreed)
     labelled = comparison_legs(books, trade.row, agreed, venue)
     stated_legs = comparison_legs(books, side.row, side.legs, venue)
     accounts = _accounts_meant(books, stated_legs, labelled)
@@ -95,6 +99,8 @@ def compare_side(
             return None
         link.legs.append(stated)
         link.new_charges.append(stated)
+    if not has_labels:
+        return None if any(is_between_firms(books, key, leg) for leg in left) else link
     return None if any(must_state(books, key, side.sender, venue, leg) for leg in left) else link
 
 

@@ -28,6 +28,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
+from itertools import chain, product
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -60,6 +61,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     has_listings,
     listed,
     scan_unbooked,
+    sought_terms,
     terms_key,
     trading_accounts,
     unbooked_by_terms,
@@ -142,7 +144,8 @@ def _find_venues_trade(books: Books, block: BlockContext, side: TradeRecord, key
     if only:
         search = LongSearch(block, _listing_if_unbooked(books, key, only, bit))
     else:
-        search = LongSearch(block, scan_unbooked(books, terms_key(books, key, side.row, side.legs), bit))
+        scans = (scan_unbooked(books, terms, bit) for terms in sought_terms(books, key, side.row, side.legs))
+        search = LongSearch(block, chain.from_iterable(scans))
     own = trading_accounts(books, key, side.legs, bit)
 
     def may_have_own_accounts(candidate: tuple[bytes, KeyedInstruction]) -> bool:
@@ -174,8 +177,8 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
     is_unambiguous = side.row.venue or (side.row.otc and key.reference)
     if is_unambiguous or not has_listings(books, key.trade_day):
         return _NO_TRADE
-    terms = terms_key(books, key, side.row, side.legs)
-    for class_ in (key.bit_of(books, side.sender), BOTH_FIRMS):
+    classes = key.bit_of(books, side.sender), BOTH_FIRMS
+    for terms, class_ in product(sought_terms(books, key, side.row, side.legs), classes):
         for count, (identifier, _) in enumerate(with_equal_terms(books, terms, class_, limit=_limit_of_doubts(block))):
             block.effort.note(SlowPath.LISTED_TRADE)
             if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
@@ -274,8 +277,9 @@ def decide_report(
 
     ``sides`` are the sides that name the report. Their trades are compared first, and then those that only equal it.
     """
-    terms = terms_key(books, key, report.row, report.legs)
-    equal = dict(with_equal_terms(books, terms, UNREPORTED, limit=_limit_of_doubts(block)))
+    equal: dict[bytes, KeyedInstruction] = {}
+    for terms in sought_terms(books, key, report.row, report.legs):
+        equal.update(with_equal_terms(books, terms, UNREPORTED, limit=_limit_of_doubts(block)))
     waiting_firms = 0  # The bits of the firms that have an unmatched side for this report.
     doubted = _NO_TRADE
     for side in sides:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
-from p2pledger.market.conditions.parties import customer_of
+from p2pledger.market.conditions.parties import customer_of, holder_of
 from p2pledger.market.features.settlement.legs.charges import charges_of
 from p2pledger.market.features.settlement.lifecycle.agreement import is_seller, merge_pair
 from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
@@ -24,9 +24,11 @@ from p2pledger.market.features.settlement.search.firms import (
 )
 from p2pledger.market.features.settlement.search.terms import corresponding_legs
 from p2pledger.market.features.settlement.trade.record import TradeRecord
-from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
 
@@ -38,6 +40,8 @@ def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeReco
     the sender of the later instruction pays, if that came late.
     """
     new_sells = is_seller(books, new.row, new.principal_legs)
+    if not new_sells and block.has(Gate.DEFINED_PRICE):
+        new_sells = _sells_through_agent(books, new)
     waiting_sells = is_seller(books, waiting.row, waiting.principal_legs)
     head, tail = (new, waiting) if new_sells and not waiting_sells else (waiting, new)
     if head.row.firms or tail.row.firms or charges_of(tail.legs):
@@ -48,6 +52,17 @@ def pair(books: Books, block: BlockContext, new: TradeRecord, waiting: TradeReco
         require_unexpelled(books, [tail.sender])
     pays_if_late = last or _late_sender(books, new.row, waiting.row)
     merge_pair(books, block, head.id, head_row, tail.id, tail_row, pays_if_late)
+
+
+def _sells_through_agent(books: Books, half: TradeRecord) -> bool:
+    """Return whether a half whose sender does not receive the price has one, and delivers the first security."""
+    legs = half.principal_legs
+    deliveries = [leg for leg in legs if require_asset(books, leg.asset).kind is not AssetKind.MONEY]
+    if not 0 < len(deliveries) < len(legs):
+        return False
+    deliverer, receiver = deliveries[0].giver, deliveries[0].taker
+    is_of_firm = holder_of(books, half.sender) == holder_of(books, deliverer) != holder_of(books, receiver)
+    return is_of_firm or half.sender == deliverer
 
 
 def _reconcile(

@@ -50,6 +50,7 @@ from p2pledger.market.features.settlement.rows import (
     accounts_in,
     has_defined_price,
     legs_of,
+    price_height,
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade.record import record_of
@@ -145,6 +146,19 @@ class TermsKey(NamedTuple):
 
 def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
     return _terms_of_labelled(books, key, row, comparison_legs(books, row, legs))
+
+
+def sought_terms(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> list[TermsKey]:
+    """Return the terms under which an instruction's trade may be listed.
+
+    After an upgrade, these include its terms by the labels of rules version 9. An earlier trade keeps those if its
+    price is unclear, if it has retired, and until the upgrade's pass has reached it.
+    """
+    terms = terms_key(books, key, row, legs)
+    if price_height(books) <= 1:
+        return [terms]
+    former = _terms_of_labelled(books, key, row, infer_labels(books, legs, row.place_of_trade))
+    return [terms] if former == terms else [terms, former]
 
 
 def former_terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey | None:
