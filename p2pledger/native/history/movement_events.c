@@ -6,7 +6,7 @@
 #include "market/instructions.h"
 #include "market/trade_keys.h"
 
-enum { MAX_LEGS = 16 };
+enum { MAX_LEGS = 16, MAX_SIDES = 2 + P2L_LINKS_MAX / 32 };
 
 /* Legs that settle together. Parties are numbered, so that sets of them are bits. */
 struct deal {
@@ -152,11 +152,18 @@ static void add_transfers(struct p2l_events *events, struct p2l_move *moves, siz
 
 struct terms {
     const uint8_t *id;
-    int is_ordinary;
-    struct p2l_instruction halves[2];
-    struct p2l_span references[2];
+    int is_ordinary, side_count;
+    int has_own_references;                  /* from rules version 10 on */
+    struct p2l_instruction sides[MAX_SIDES]; /* the principal, its pair and its links */
+    struct p2l_span names[MAX_SIDES];        /* InstructionRow.name */
     struct deal deal;
 };
+
+static int is_same_firm(const struct p2l_state *state, const uint8_t one[32], const uint8_t other[32])
+{
+    const uint8_t *firm = party_of(state, one), *other_firm = party_of(state, other);
+    return firm != nullptr && other_firm != nullptr && is_same(firm, other_firm);
+}
 
 static int is_noted(struct p2l_span noted, const uint8_t id[32])
 {
@@ -170,34 +177,102 @@ static int is_noted(struct p2l_span noted, const uint8_t id[32])
     return 0;
 }
 
+/* NUMBERED in settlement/views/successors.py. */
+static int ends_in_number(struct p2l_span reference)
+{
+    size_t at = reference.size;
+    while (at > 0 && reference.data[at - 1] >= '0' && reference.data[at - 1] <= '9')
+        at--;
+    return at > 0 && at < reference.size && reference.data[at - 1] == '/';
+}
+
+static int read_side(struct terms *terms, const struct p2l_state *state, const uint8_t id[32])
+{
+    struct p2l_instruction *side = &terms->sides[terms->side_count];
+    struct p2l_span *name = &terms->names[terms->side_count++];
+    return p2l_instruction_read(state, id, side) && p2l_reference_of(side, name) && !(name->size > 9 && name->data[8] == '/');
+}
+
 /* 0 for an instruction that may be a part, an allocation or a novated side: its original decides. */
 static int read_terms(struct terms *terms, const struct p2l_events *events)
 {
-    const struct p2l_instruction *row = &terms->halves[0];
-    if (is_noted(events->noted, terms->id) || !p2l_instruction_read(events->after, terms->id, &terms->halves[0]) ||
-        (row->has_pair ? !p2l_instruction_read(events->after, row->pair, &terms->halves[1]) : row->counterparty != nullptr))
+    const struct p2l_instruction *row = &terms->sides[0];
+    terms->side_count = 0;
+    if (is_noted(events->noted, terms->id) || !read_side(terms, events->after, terms->id) ||
+        (row->has_pair ? !read_side(terms, events->after, row->pair) : row->counterparty != nullptr))
         return 0;
-    for (int i = 0; i <= row->has_pair; i++)
-        if (!p2l_reference_of(&terms->halves[i], &terms->references[i]) ||
-            (terms->references[i].size > 9 && terms->references[i].data[8] == '/'))
+    if (terms->has_own_references) {
+        if (row->own_reference_size == 0 && ends_in_number(terms->names[0]))
             return 0;
+        for (size_t at = 0; at < row->links_size; at += 32)
+            if (!read_side(terms, events->after, row->links + at))
+                return 0;
+    }
     terms->deal.count = p2l_legs_of(events->after, terms->id, terms->deal.legs, MAX_LEGS);
     return terms->deal.count > 0 &&
            classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : nullptr, p2l_has_defined_price(events->after, row));
 }
 
-/* reference_of_side in settlement/rows.py. */
-static struct p2l_span own_reference(const struct terms *terms, const struct p2l_state *state, const uint8_t account[32])
+/* former_reference in settlement/views/firm_sides.py. */
+static struct p2l_span former_reference(const struct terms *terms, const struct p2l_state *state, const uint8_t account[32])
 {
     for (int i = 0; i < 2; i++)
-        if (!terms->halves[0].has_pair || is_same(terms->halves[i].by, account))
-            return terms->references[i];
-    for (int i = 0; i < 2; i++) {
-        const uint8_t *party = party_of(state, terms->halves[i].by), *own = party_of(state, account);
-        if (party != nullptr && own != nullptr && is_same(party, own))
-            return terms->references[i];
-    }
+        if (!terms->sides[0].has_pair || is_same(terms->sides[i].by, account))
+            return terms->names[i];
+    for (int i = 0; i < 2; i++)
+        if (is_same_firm(state, terms->sides[i].by, account))
+            return terms->names[i];
     return p2l_word("");
+}
+
+static struct p2l_span common_reference(const struct terms *terms)
+{
+    for (int i = 0; i <= terms->sides[0].has_pair; i++)
+        if (terms->names[i].data != terms->sides[i].own_reference) /* a name is the own reference only if there is no other */
+            return terms->names[i];
+    return p2l_word("");
+}
+
+/* own_trade and _side_in in settlement/views/firm_sides.py, for a trade that is no piece. */
+static struct p2l_span own_reference(const struct terms *terms, const struct p2l_state *state, const uint8_t account[32])
+{
+    const struct p2l_instruction *best = nullptr;
+    int best_rank = -1;
+    if (terms->side_count == 1 && terms->sides[0].own_reference_size == 0)
+        return terms->names[0];
+    for (const struct p2l_instruction *side = terms->sides; side < terms->sides + terms->side_count; side++) {
+        const int is_sender = is_same(side->by, account), rank = 2 * (side->own_reference_size > 0) + is_sender;
+        const int is_named = side->counterparty != nullptr && is_same(side->counterparty, account);
+        if (rank > best_rank && (is_sender || (!is_named && is_same_firm(state, side->by, account)))) {
+            best = side;
+            best_rank = rank;
+        }
+    }
+    if (best == nullptr)
+        return common_reference(terms);
+    return best->own_reference_size > 0 ? (struct p2l_span){best->own_reference, best->own_reference_size}
+                                        : terms->names[best - terms->sides];
+}
+
+/* Adds an account's cause, with _references of settlement/views/causes.py. */
+static void add_trade_cause(struct p2l_event *event, const struct terms *terms, const struct p2l_state *state, const char *cause,
+                            const uint8_t account[32], const struct p2l_span *counterparty)
+{
+    static const char prefix[] = "trade ";
+    uint8_t text[sizeof prefix + P2L_CAUSE_TEXT_MAX];
+    struct p2l_span reference, detail = {text, 0};
+    if (terms->has_own_references) {
+        const struct p2l_span common = common_reference(terms);
+        reference = own_reference(terms, state, account);
+        if (common.size > 0 && (common.size != reference.size || memcmp(common.data, reference.data, common.size) != 0)) {
+            memcpy(text, prefix, sizeof prefix - 1);
+            memcpy(text + sizeof prefix - 1, common.data, common.size);
+            detail.size = sizeof prefix - 1 + common.size;
+        }
+    } else {
+        reference = former_reference(terms, state, account);
+    }
+    p2l_event_cause(event, cause, reference, detail, nullptr, counterparty);
 }
 
 /* The one receiver of an account's units of an asset, leaving out fees if there is more. Empty if there are several. */
@@ -224,7 +299,6 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
 {
     const struct deal *deal = &terms->deal;
     struct p2l_event event;
-    struct p2l_span reference;
     int at = 0;
     if (terms->id == nullptr || !is_same(terms->id, move->reference)) {
         terms->id = move->reference;
@@ -232,11 +306,10 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
     }
     if (!terms->is_ordinary)
         return;
-    reference = own_reference(terms, events->after, move->source);
     p2l_move_begin(&event, move);
     if (move->came == BUCKET_SETTLING) {
         const struct p2l_span receiver = receiver_of(deal, move);
-        p2l_event_cause(&event, "settlement_reservation", reference, p2l_word(""), nullptr, &receiver);
+        add_trade_cause(&event, terms, events->after, "settlement_reservation", move->source, &receiver);
     } else {
         while (at < deal->count &&
                !(is_same(deal->legs[at].deliverer, move->source) && is_same(deal->legs[at].receiver, move->target) &&
@@ -244,9 +317,8 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
             at++;
         if (at == deal->count)
             return;
-        p2l_event_cause(&event, deal->causes[at][0], reference, p2l_word(""), nullptr, nullptr);
-        reference = own_reference(terms, events->after, move->target);
-        p2l_event_cause(&event, deal->causes[at][1], reference, p2l_word(""), nullptr, nullptr);
+        add_trade_cause(&event, terms, events->after, deal->causes[at][0], move->source, nullptr);
+        add_trade_cause(&event, terms, events->after, deal->causes[at][1], move->target, nullptr);
     }
     p2l_move_end(events, &event, move);
 }
@@ -270,6 +342,7 @@ void p2l_movement_events(struct p2l_events *events)
     struct p2l_event event;
     struct terms terms;
     terms.id = nullptr;
+    terms.has_own_references = p2l_price_height(events->after) > 0;
     for (size_t i = 0, first = 0, loaded = 0; i < events->move_count; i++) {
         struct p2l_move *move = &moves[i];
         if (p2l_move_stays(move) ? move->left == BUCKET_FREE && move->came == BUCKET_SETTLING

@@ -9,13 +9,16 @@ from operator import itemgetter
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of, reference_of_side
-from p2pledger.market.features.settlement.views.firm_sides import given_reference
+from p2pledger.market.features.settlement.rows import LegRow, legs_of, price_height
+from p2pledger.market.features.settlement.views.firm_sides import (
+    OriginalOf,
+    firm_references,
+    former_reference,
+)
 from p2pledger.market.features.settlement.views.fulfilment import Fulfilment, fulfilment_of
 from p2pledger.market.features.settlement.views.successors import Found
 from p2pledger.market.index.executions import may_read_execution, may_read_trade, trades_at
 from p2pledger.market.reading.days import calendar_of
-from p2pledger.market.reading.readers import Reader
 from p2pledger.oversight.data.columns import Row
 from p2pledger.oversight.data.selected import select
 from p2pledger.oversight.data.source import Source, pages
@@ -104,7 +107,7 @@ def open_trades(source: Source) -> Iterator[Row]:
             if trade.is_open:
                 yield trade
 
-    for row in _Block(source, height, found.scope).instructed(still_open()):
+    for row in _Block(source, height, found).instructed(still_open()):
         yield *row, positions.get(identifier := bytes.fromhex(row[1]), identifier).hex()
 
 
@@ -123,7 +126,7 @@ def finished_trades(source: Source) -> Iterator[Row]:
         fills = list(trades_at(source.index, height))
         if not changes and not fills and not source.index.receipts(height)[0] and not has_sales(source.past, height):
             continue
-        block = _Block(source, height, found.scope)
+        block = _Block(source, height, found)
         yield from block.instructed(found.ended(dict.fromkeys([each.key for each in changes if each.is_end]), height))
         yield from block.transacted(selected.transactions.get(height, ()) if selected else None)
         yield from block.filled(fills)
@@ -137,6 +140,13 @@ class _Trades:
         self.scope = source.scope or past.reader(past.node_key)
         self.read = reading_at(past, source.selection.last, self.scope)
         self.instructions = Instructions(past, self.read)
+        self.price_height = price_height(self.read.books)
+        self.original_of: OriginalOf | None = None if source.is_whole else self._original_of
+        """With filters, or for one reader, a row may be that of an allocation or a novated side."""
+
+    def _original_of(self, piece: Found) -> Found | None:
+        whole = self.instructions.whole_of(piece)
+        return whole and (self.instructions.latest(whole.key, whole.height, piece.height) or whole)
 
     def ended(self, keys: Collection[bytes], height: int) -> Iterator[Fulfilment]:
         """Yield the trades whose last open pieces are among these instructions, which have ended in a block."""
@@ -184,11 +194,12 @@ class _Trades:
 
 
 class _Block:
-    def __init__(self, source: Source, height: int, scope: Reader) -> None:
+    def __init__(self, source: Source, height: int, trades: _Trades) -> None:
         self._source, self._height, self._owners, state = source, height, source.owners(), source.index.at(height)
         self._party = cache(lambda account: self._owners.party(account, height))
         self._today = cache(lambda register: calendar_of(state, register).day_of(source.time_at(height) or 0))
-        self._pairing = Pairing(Books(state), scope, self._party, self._owners.fetch)
+        self._pairing = Pairing(Books(state), trades.scope, self._party, self._owners.fetch, trades.price_height)
+        self._trades, self._has_own_references = trades, 0 < trades.price_height <= height
 
     def instructed(self, found: Iterable[Fulfilment]) -> Iterator[Row]:
         for page in pages(found, _TRADES_AT_ONCE):
@@ -295,15 +306,15 @@ class _Block:
         return f"{price:f}" if price < _TOO_LARGE[0] else None
 
     def _references(self, found: Found | None, *sides: bytes) -> Sequence[str | None]:
-        """Return the two sides' references. In a matched pair, only readers of a side's account get its own."""
+        """Return the two firms' references. Only readers of a side's account get its own."""
         if found is None:
             return None, None
-        row, books, scope = found.row, found.books, self._source.scope
-        if (pair := books.row(InstructionRow, row.pair) if row.pair else None) is None:
-            return (given_reference(books, row.name) or None,) * 2
-        return [
-            None
-            if scope and not scope.may_read(side)
-            else given_reference(books, reference_of_side(row, pair, side, self._party)) or None
-            for side in sides
-        ]
+        row, scope = found.row, self._source.scope
+        if self._has_own_references:
+            references = firm_references(found, sides, self._party, self._trades.original_of)
+            is_private = row.pair or row.links or row.own_reference
+        else:
+            references, is_private = [former_reference(found.books, row, x, self._party) for x in sides], row.pair
+        if scope and is_private:
+            return [(scope.may_read(side) and each) or None for side, each in zip(sides, references, strict=True)]
+        return references[0] or None, references[1] or None

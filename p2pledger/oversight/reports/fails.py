@@ -12,19 +12,19 @@ from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.rows import IsoReason, require_instruction
+from p2pledger.market.features.settlement.views.firm_legs import labelled_legs, price_legs
 from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.features.settlement.views.successors import Found
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.unsettled import ended_fails, failed_trades, is_failing
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.rule import require_asset
+from p2pledger.market.reading.causes import is_money
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import party_text
 from p2pledger.oversight.reports.outcomes import Timeline, may_have_failed
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.primitives.decimals import exactly
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.amounts import amount_of
 
 _AGES: Final = ((0, "0 days"), (1, "1 day"), (4, "2-4 days"), (10, "5-10 days"))
@@ -42,8 +42,8 @@ class Fail:
     """A settlement fail, with its latest reason. A fail that pays in several monies has one line for each.
 
     ``parties`` are those at fault, and empty if a regulatory order or a rule blocks it. ``age`` counts business days
-    from the settlement date to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is the
-    sum of its payments; a delivery free of payment has none.
+    from the settlement date to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is its
+    price, without charges; a delivery free of payment has none.
     """
 
     id: bytes
@@ -109,11 +109,10 @@ def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fa
     age = sum(map(calendar.is_business_day, range(row.effective_day + 1, calendar.day_of(until_ms) + 1)))
     parties = tuple(sorted({party_text(read.known, account) for account in standing.at_fault}))
     paid: Counter[bytes] = Counter()
-    legs = visible_legs(read.scope, books, key, row)
-    for leg in legs:
-        if require_asset(books, leg.asset).kind is AssetKind.MONEY:
-            paid[leg.asset] += leg.amount
-    securities = tuple(sorted({leg.asset for leg in legs} - paid.keys()))
+    legs = labelled_legs(books, row, visible_legs(read.scope, books, key, row))
+    for leg in price_legs(books, legs):
+        paid[leg.asset] += leg.amount
+    securities = tuple(sorted({leg.asset for leg in legs if not is_money(books, leg.asset)}))
     common = key, row.name, status, row.effective_day, age, parties, standing.code(NOBODY), securities
     for money in sorted(paid) or [b""]:
         yield Fail(*common, amount_of(paid[money], read.decimals(money)) if money else None, money, standing.sentence)

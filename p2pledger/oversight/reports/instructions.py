@@ -124,7 +124,7 @@ class Instructions:
             state.fetch(fetch_pointers(index, keys, height))
             books = Books(state)
             rows = {key: row for key in keys if (row := books.row(InstructionRow, key))}
-            state.fetch(fetch_pointers(index, [row.pair for row in rows.values() if row.pair], height))
+            state.fetch(fetch_pointers(index, [key for row in rows.values() for key in row.followers], height))
             yield from (Found(key, row, height, books) for key, row in rows.items())
 
     def ended(self, after: int, selection: Selection | None = None) -> Iterator[Change]:

@@ -10,17 +10,20 @@ from functools import cache, lru_cache, partial
 from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.parties import customer_of, holder_of
+from p2pledger.market.conditions.parties import customer_of, holder_of, same_party
 from p2pledger.market.features.offerings.rows import OfferingRow
 from p2pledger.market.features.offers.rules import OfferRow
 from p2pledger.market.features.restrictions.reports import PRIVATE_SALE
 from p2pledger.market.features.restrictions.rows import SaleRow
+from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.fees import hidden_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
+    price_height,
     require_instruction,
 )
+from p2pledger.market.features.settlement.views.firm_legs import price_legs
 from p2pledger.market.features.settlement.views.successors import agreed_legs
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.readers import Reader
@@ -66,8 +69,13 @@ class Pairing:
         scope: Reader,
         holder: Callable[[bytes], bytes] | None = None,
         fetch: Callable[[Iterable[bytes]], None] = lambda accounts: None,
+        priced_from: int | None = None,
     ) -> None:
-        """A caller that knows accounts' holders in bulk gives ``holder``. ``fetch`` tells it which will be needed."""
+        """A caller that knows accounts' holders in bulk gives ``holder``. ``fetch`` tells it which will be needed.
+
+        One that reads many blocks gives the ``price_height`` as ``priced_from``.
+        """
+        self._priced_from = price_height(books) if priced_from is None else priced_from
         self._books, self._scope, self._fetch = books, scope, fetch
         self.asset = cache(partial(require_asset, books))
         self._holder = holder or lru_cache(_MAX_CACHED)(partial(holder_of, books))
@@ -81,7 +89,23 @@ class Pairing:
         if not self._scope.reads_all:
             hidden = hidden_legs(self._scope, self._books, replace(row, leg_count=len(legs)), legs)
             legs = [leg for at, leg in enumerate(legs) if at not in hidden]
-        return self._deals("instruction", legs)
+        if not 0 < self._priced_from <= row.entry.height:  # Stored exports have these rows of earlier trades.
+            return self._deals("instruction", legs)
+        principal = principal_legs(legs)
+        if len(principal) > 2:
+            return self._with_paying_agent(principal) or self._deals("instruction", principal)
+        return self._deals("instruction", principal) or self._with_paying_agent(principal)
+
+    def _with_paying_agent(self, legs: Sequence[LegRow]) -> list[Deal]:
+        """Pair one account's deliveries to another with their whole price, whoever pays or receives it."""
+        deliveries = [leg for leg in legs if self.asset(leg.asset).kind is _SECURITY]
+        if len(deliveries) == len(legs) or len(ends := {(leg.giver, leg.taker) for leg in deliveries}) != 1:
+            return []
+        [(seller, buyer)] = ends
+        if same_party(self._books, seller, buyer):
+            return []
+        payments = [leg for leg in price_legs(self._books, legs) if not same_party(self._books, leg.giver, seller)]
+        return [Deal("instruction", deliveries, payments)] if payments else []
 
     def of_transactions(
         self, past: Past, height: int, only: Collection[int] | None = None

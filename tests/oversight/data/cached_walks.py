@@ -144,7 +144,7 @@ def single_reads() -> Iterator[None]:
         patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
         patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
         patch.setattr(instructions, "open_candidates", lambda read: [each for each, _ in open_instructions(read)])
-        patch.setattr(instructions, "_may_be_side", lambda found: found.row.origin is Origin.PARTY)
+        patch.setattr(instructions, "may_be_novated_side", lambda found: found.row.origin is Origin.PARTY)
         yield
 
 

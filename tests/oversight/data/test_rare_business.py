@@ -71,8 +71,11 @@ def test_an_allocation_has_no_reference_if_its_side_gave_none_and_a_cancelled_re
     finish(days)
     days.close_network()
     postings = read(days, "postings", asset=BOND)
-    assert set(pick(postings, "own_reference", party="bob")) == {(None,), ("0-CUT/1",), ("0-CUT/2",)}
-    assert {("0-BLOCK/1",), ("0-BLOCK/2",)} < set(pick(postings, "own_reference", party="alice"))
+    bobs, alices = (set(pick(postings, "own_reference cause_detail", party=name)) for name in ("bob", "alice"))
+    assert bobs == {
+        (own, f"trade 0-{name}/{number}") for own, name in ((None, "BLOCK"), ("0-CUT", "CUT")) for number in (1, 2)
+    }
+    assert {("0-BLOCK", "trade 0-BLOCK/1"), ("0-BLOCK", "trade 0-BLOCK/2")} < alices
     columns = "seller_reference buyer_reference agreed_amount settled_quantity settled_amount status"
     assert set(pick(read(days, "trades"), columns)) == {
         ("0-BLOCK", None, "10.01", "10", "10.01", "settled"),

@@ -69,7 +69,7 @@ def test_trails_and_reports(market: Market) -> None:
     assert LEAK.search(shown(market, "audit", "trail", "DONE", reader="broker-2"))
     for report in ("feed", "venues", "fails", "exposure"):
         assert not LEAK.search(shown(market, "report", report)), report
-    assert "131.57" in shown(market, "report", "fails")
+    assert '"value": "100.00"' in shown(market, "report", "fails")
 
 
 def test_exports(market: Market, tmp_path: Path) -> None:

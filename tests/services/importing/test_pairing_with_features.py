@@ -116,7 +116,8 @@ def test_reports_show_a_linked_side_as_its_trade(tmp_path, p2pledger, is_late):
         trail = p2pledger("audit", "trail", "B-9", "-d", cluster.directory)
         assert (trail.code, "S-1" in trail.data, "B-9" in trail.data) == (0, True, True)
         [trade] = table("sql", "select * from trades")
-        assert (trade["seller_reference"], trade["buyer_reference"], trade["status"]) == ("S-1", "S-1", "settled")
+        buyers = "S-1" if is_late else "B-9"  # A finished trade's row never changes.
+        assert (trade["seller_reference"], trade["buyer_reference"], trade["status"]) == ("S-1", buyers, "settled")
         assert table("sql", "select own_reference from own_references") == [{"own_reference": "B-9"}]
 
 

@@ -8,7 +8,7 @@ from tests.market.days.market import ACCOUNTS, founded
 from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, CASH
 from tests.market.reading.queries import seen
-from tests.market.trading import TODAY, at, salt
+from tests.market.trading import TODAY, at, marked, salt
 
 NAMES = {account: name for name, account in ACCOUNTS.items()}
 
@@ -25,9 +25,10 @@ def sale(seller, buyer, units=40, cash=4_003):
     return Leg(ACCOUNTS[seller], ACCOUNTS[buyer], BOND, units), pay(buyer, seller, cash)
 
 
-def report(world, *legs, reference="V-9", calendar="GROSS"):
+def report(world, *legs, reference="V-9", calendar="GROSS", charges=None):
+    """Enter a venue's trade. With ``charges``, the legs with these numbers are marked so, and the others as price."""
     made = Instruct(ACCOUNTS["sse"], salt(), Origin.VENUE, b"", reference, TODAY, TODAY, calendar, 0, len(legs), legs)
-    world.do(made, "sse")
+    world.do(made if charges is None else marked(made, *charges), "sse")
     return made.id
 
 

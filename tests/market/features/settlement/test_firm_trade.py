@@ -257,6 +257,24 @@ def test_a_venue_that_deals_has_two_prices():
     assert (NAMES[seller.counterparty], view(world, trade, "sse").counterparty) == ("sse", b"")
 
 
+@pytest.mark.parametrize(
+    ("payments", "sellers", "buyers"),
+    [
+        ([("b", "agent", 700)], 700, 700),
+        ([("c", "a", 700)], 700, 700),
+        ([("b", "a", 100), ("b", "agent", 600)], 700, 700),
+        ([("b", "sse", 700), ("sse", "a", 690)], 690, 700),
+    ],
+    ids=["to the seller's agent", "from the buyer's", "a split price", "through a third party"],
+)
+def test_a_price_that_passes_an_agent_counts_once(payments, sellers, buyers):
+    world, paid = market(), [pay(*each) for each in payments]
+    trade = report(world, sale("a", "b")[0], pay("b", "tax", 3), *paid, charges=[1])
+    seller, buyer = view(world, trade, "a"), view(world, trade, "b")
+    assert (seller.amount.agreed, buyer.amount.agreed, NAMES[seller.counterparty]) == (sellers, buyers, "b")
+    assert (lines(seller.charges), lines(buyer.charges)) == ([], [("b", "tax", 3, 0, 3)])
+
+
 def test_a_closed_network_shows_a_firm_only_its_own_view():
     world, legs = market(), sale("a/1", "b/1")
     trade = report(world, *legs, pay("a/1", "sse", 7), pay("b/1", "sse", 9))

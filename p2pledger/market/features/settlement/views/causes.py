@@ -8,8 +8,13 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.rows import InstructionRow, has_defined_price, legs_of, reference_of_side
-from p2pledger.market.features.settlement.views.firm_sides import given_reference
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    has_defined_price,
+    legs_of,
+    price_height,
+)
+from p2pledger.market.features.settlement.views.firm_sides import former_reference, own_trade_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.reading.causes import Delivery, ExecutedBlock, Explanation, LegCauses, action_text, delivery_of
 from p2pledger.primitives.market.buckets import Bucket
@@ -27,7 +32,8 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
         if isinstance(record, Penalty):
             kind = "late matching" if record.matched_ms else "fail"
             detail = f"{kind} in {asset_text(record.asset)} on {day_text(record.day)}"
-            return Explanation(BusinessCause.PENALTY, _own_reference(block, identifier, account), detail, identifier)
+            reference, _ = _references(block, identifier, account)
+            return Explanation(BusinessCause.PENALTY, reference, detail, identifier)
         action = block.row(ActionRow, ActionRow.key(identifier))
         return Explanation(BusinessCause.MARKET_CLAIM, "", action_text(action), identifier)
     identifier, is_reserved = movement.spot.reference, bool(movement.target_spot.reference)
@@ -37,13 +43,14 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
         return Explanation(cause, counterparty=position.venue if position else b"")
     if (terms := block.memo.get(identifier)) is None:
         terms = block.memo[identifier] = _Terms(block, identifier)
-    if (reference := terms.references.get(account)) is None:
+    if account not in terms.references:
         whole = block.notes[identifier].identifier if identifier in block.notes else identifier
-        reference = terms.references[account] = _own_reference(block, whole, account)
+        terms.references[account] = _references(block, whole, account)
+    reference, detail = terms.references[account]
     if is_reserved or movement.cause is Cause.RETURN:
         cause = BusinessCause.SETTLEMENT_RESERVATION if is_reserved else BusinessCause.SETTLEMENT_RELEASE
-        return Explanation(cause, reference, "", identifier, terms.receivers.get((account, movement.asset), b""))
-    return Explanation(terms.take_cause(movement, account), reference, "", identifier)
+        return Explanation(cause, reference, detail, identifier, terms.receivers.get((account, movement.asset), b""))
+    return Explanation(terms.take_cause(movement, account), reference, detail, identifier)
 
 
 class _Terms:
@@ -59,7 +66,7 @@ class _Terms:
         legs = _legs_with_causes(block, identifier)
         row = block.after.row(InstructionRow, identifier)
         legs += [(Delivery(x.giver, x.taker, x.asset), _FEE) for x in (row.added_charges if row else ())]
-        self.references: dict[bytes, str] = {}
+        self.references: dict[bytes, tuple[str, str]] = {}
         self._pending: dict[tuple[Delivery, bool], list[BusinessCause]] = {}
         for leg, causes in reversed(legs):
             for is_receiver in (False, True):
@@ -100,12 +107,18 @@ def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Del
     ]
 
 
-def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> str:
-    row = block.row(InstructionRow, identifier)
-    if row is None:
-        return ""
-    pair = block.row(InstructionRow, row.pair) if row.pair else None
-    return given_reference(block.after, reference_of_side(row, pair, account, block.party))
+def _references(block: ExecutedBlock, identifier: bytes, account: bytes) -> tuple[str, str]:
+    """Return the reference by which an account's firm knows a trade, and a detail with the common one if it differs."""
+    books = block.after if block.after.row(InstructionRow, identifier) else block.before
+    if (row := books.row(InstructionRow, identifier)) is None:
+        return "", ""
+    if not price_height(block.after):
+        return former_reference(books, row, account, block.party), ""
+    trade = own_trade_in(books, identifier, account)
+    common = trade.common_reference
+    if common and row.reference.startswith(f"{common}/"):  # An allocation has a common reference of its own.
+        common = row.reference
+    return trade.own_reference, f"trade {common}" if common not in ("", trade.own_reference) else ""
 
 
 CAUSES: Final = MovementCauses(explain, (Penalty, MarketClaim))

@@ -7,9 +7,17 @@ from collections.abc import Sequence
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.legs.charges import principal_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, accounts_in
+from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
+from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, accounts_in, has_defined_price
 from p2pledger.market.reading.causes import is_money
+
+
+def labelled_legs(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> list[LegRow]:
+    """Return an instruction's legs with their labels. A trade from before rules version 9 has none stored."""
+    if charges_of(legs) or has_defined_price(books, row):
+        return list(legs)
+    return infer_labels(books, legs, row.place_of_trade)
 
 
 def price_legs(books: Books, legs: Sequence[LegRow]) -> list[LegRow]:

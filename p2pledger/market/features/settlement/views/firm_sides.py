@@ -24,6 +24,7 @@ from p2pledger.market.features.settlement.rows import (
     accounts_in,
     legs_of,
     principal_of,
+    reference_of_side,
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade.trade_keys import reference_of
@@ -68,9 +69,11 @@ def own_trade_in(books: Books, instruction: bytes, account: bytes) -> OwnTrade:
 def firm_references(trade: Found, accounts: Sequence[bytes], firm_of: FirmOf, original: OriginalOf | None) -> list[str]:
     """Like ``firm_reference``, for a reader of many trades. ``original`` is None if the trade is known to be whole."""
     row = trade.row
-    if original is None and not (row.pair or row.links or row.own_reference):
+    if original is not None:
+        return [own_trade(trade, account, firm_of, original).own_reference for account in accounts]
+    if not (row.pair or row.links or row.own_reference):
         return [given_reference(trade.books, row.reference)] * len(accounts)
-    return [own_trade(trade, account, firm_of, original).own_reference for account in accounts]
+    return [_reference_by(trade, _side_in(trade, account, firm_of)[1]) for account in accounts]
 
 
 def side_reference(books: Books, instruction: bytes, accounts: Collection[bytes]) -> str:
@@ -95,21 +98,26 @@ def own_instruction(books: Books, principal: bytes, accounts: Collection[bytes])
     return next(filter(None, sides), principal)
 
 
-def own_trade(found: Found, account: bytes, firm_of: FirmOf, original_of: OriginalOf | None = original_of) -> OwnTrade:
+def own_trade(found: Found, account: bytes, firm_of: FirmOf, original_of: OriginalOf = original_of) -> OwnTrade:
     """Follow a principal instruction up to the trade that an account's firm has booked, or else takes part in."""
     lineage = [Stake(found, account)]
     while True:
         found, account = lineage[-1]
         key, side = _side_in(found, account, firm_of)
-        original = None if original_of is None or (side and side.own_reference) else original_of(found)
+        original = None if side and side.own_reference else original_of(found)
         if original is None or (stake := _stake_in_original(original, lineage[-1], firm_of)) is None:
             break
         lineage.append(stake)
-    common = given_reference(found.books, reference_of(found.books, found.row))
     if original and found.row.by != account and not reference_of(original.books, original.row):
         return OwnTrade(lineage, b"", "", "")  # The piece is named after another firm's own reference.
-    own = (side.own_reference or given_reference(found.books, side.reference)) if side else common
-    return OwnTrade(lineage, key, own, common)
+    return OwnTrade(lineage, key, _reference_by(found, side), _reference_by(found, None))
+
+
+def _reference_by(trade: Found, side: InstructionRow | None) -> str:
+    """Return the reference that a side gave; without a side, the trade's common one."""
+    if side is None:
+        return given_reference(trade.books, reference_of(trade.books, trade.row))
+    return side.own_reference or given_reference(trade.books, side.reference)
 
 
 def _side_in(trade: Found, account: bytes, firm_of: FirmOf) -> tuple[bytes, InstructionRow | None]:
@@ -117,6 +125,8 @@ def _side_in(trade: Found, account: bytes, firm_of: FirmOf) -> tuple[bytes, Inst
     best_key, best, best_rank = b"", None, -1
     for key in (trade.key, *trade.row.followers):
         side = trade.row if key == trade.key else require_instruction(trade.books, key)
+        if side.by == account and side.own_reference:
+            return key, side
         if side.by == account or (side.counterparty != account and firm_of(side.by) == firm_of(account)):
             rank = 2 * bool(side.own_reference) + (side.by == account)
             if rank > best_rank:
@@ -145,6 +155,16 @@ def _accounts_of(trade: Found) -> Iterator[bytes]:
     yield from filter(None, (row.by, row.counterparty))
     yield from (require_instruction(trade.books, key).by for key in row.followers)
     yield from accounts_in((*legs_of(trade.books, trade.key), *row.added_charges))
+
+
+def former_reference(books: Books, row: InstructionRow, account: bytes, party: FirmOf) -> str:
+    """Return the reference that statements and tables have in blocks before rules version 10.
+
+    It prefers the common reference, and knows no linked sides. Indexes and exports have stored it, and must still agree
+    with those that are made today.
+    """
+    pair = books.row(InstructionRow, row.pair) if row.pair else None
+    return given_reference(books, reference_of_side(row, pair, account, party))
 
 
 def given_reference(books: Books, reference: str) -> str:

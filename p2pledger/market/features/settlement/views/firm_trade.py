@@ -19,9 +19,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.features.settlement.legs.charges import charges_of
 from p2pledger.market.features.settlement.legs.fees import hidden_legs, visible_added_charges
-from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -30,14 +28,13 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
     Situation,
     accounts_in,
-    has_defined_price,
     legs_of,
     participants_of,
     principal_of,
     require_instruction,
 )
 from p2pledger.market.features.settlement.timing.closures import foreseen
-from p2pledger.market.features.settlement.views.firm_legs import Trader
+from p2pledger.market.features.settlement.views.firm_legs import Trader, labelled_legs
 from p2pledger.market.features.settlement.views.firm_sides import own_trade, takes_part
 from p2pledger.market.features.settlement.views.fulfilment import Fulfilment, OneState, allocations_in, fulfilment_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns, require_visible
@@ -141,15 +138,8 @@ def _status_before_matching(row: InstructionRow) -> str:
     return "unmatched" if row.is_open and row.matched is Matched.UNMATCHED else ""
 
 
-def _labelled(found: Found, legs: Sequence[LegRow]) -> list[LegRow]:
-    """Return legs with their labels. A trade that was matched before rules version 9 has none stored."""
-    if charges_of(legs) or has_defined_price(found.books, found.row):
-        return list(legs)
-    return infer_labels(found.books, legs, found.row.place_of_trade)
-
-
 def _amounts_of(done: Fulfilment) -> list[_Amounts]:
-    legs = _labelled(done.trade, done.legs)
+    legs = labelled_legs(done.trade.books, done.trade.row, done.legs)
     return [_Amounts(*each) for each in zip(legs, done.settled, done.open, strict=True)]
 
 
@@ -188,7 +178,7 @@ class _View:
 
     def __init__(self, read: Reading, trade: Found, account: bytes, side: InstructionRow | None) -> None:
         self._read, self._trade, self._state = read, trade, OneState(read.books)
-        legs = _labelled(trade, legs_of(read.books, trade.key))
+        legs = labelled_legs(trade.books, trade.row, legs_of(read.books, trade.key))
         self.trader = trader = Trader(read.books, legs, account, side)
         through_agents = (legs[at] for at in trader.price(legs) if not trader.is_in(legs[at]))
         self._agents = {leg.taker if trader.delivers else leg.giver for leg in through_agents}
@@ -295,7 +285,7 @@ class _View:
     def piece(self, place: _Place) -> TradePiece:
         books = self._read.books
         found = Found(place.key, require_instruction(books, place.key), self._trade.height, books)
-        row, legs = found.row, _labelled(found, legs_of(books, place.key))
+        row, legs = found.row, labelled_legs(found.books, found.row, legs_of(books, place.key))
         amounts = [_Amounts(leg, leg.amount * bool(row.final.height), leg.amount * row.is_open) for leg in legs]
         deliveries, price = self.principal_lines(found, amounts) if _may_read(self._read, found) else ((), ())
         status = _status_before_matching(row) or Fulfilment(found, legs, [], [found], False, True).status
