@@ -36,7 +36,8 @@ class TradePiece:
     from 1, and is 0 for other kinds. ``account`` is the firm's trading account in this piece.
 
     ``status`` is ``unmatched``, ``rejected``, ``pending``, ``failing``, ``settled`` or ``cancelled``. ``final_height``
-    and ``final_ms`` are 0 until it has settled.
+    and ``final_ms`` are 0 until it has settled. ``reason`` is the code that the ledger stores for the piece, from the
+    blocking side's point of view. ``is_locked`` and ``cancellation`` are as in ``FirmTrade``.
     """
 
     id: bytes
@@ -48,6 +49,9 @@ class TradePiece:
     status: str
     final_height: int
     final_ms: int
+    reason: str
+    is_locked: bool
+    cancellation: str
 
     @property
     def quantity(self) -> TradeLine | None:
@@ -67,6 +71,7 @@ class FirmTrade:
     ``trade`` is the instruction that stands for the trade, and ``side`` the firm's own instruction, if it has one.
     ``account`` is the account in which the firm trades. ``own_reference`` is the one that its side gave, or the common
     reference if it has no side.
+    ``pair`` is the instruction that ``side``, or else ``trade``, is matched with or linked to.
 
     ``counterparty`` is the other firm, also after a novation. It is an account if a closed network hides its owner, and
     empty if there are several. ``delivers`` says whether the firm delivers the securities.
@@ -76,6 +81,7 @@ class FirmTrade:
 
     ``status`` is ``unmatched``, ``rejected``, ``pending``, ``failing``, ``partly_settled``, ``settled``,
     ``partly_cancelled`` or ``cancelled``. It is ``open_unknown`` or ``finished_unknown`` if a novated side has retired.
+    ``has_all_legs`` is false while an instruction that comes in several operations is incomplete.
 
     ``reason`` is the firm's ISO 20022 reason code, and ``why`` says it in words. They concern the piece
     ``reason_piece``: a failing one if there is any. All three are empty if the trade has settled.
@@ -88,6 +94,7 @@ class FirmTrade:
 
     trade: bytes
     side: bytes
+    pair: bytes
     account: bytes
     own_reference: str
     common_reference: str
@@ -101,6 +108,7 @@ class FirmTrade:
     price: tuple[TradeLine, ...]
     charges: tuple[TradeLine, ...]
     status: str
+    has_all_legs: bool
     reason: str
     why: str
     reason_piece: bytes

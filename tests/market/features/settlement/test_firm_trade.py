@@ -296,6 +296,35 @@ def test_a_closed_network_shows_a_firm_only_its_own_view():
             as_read_by(reader, name)
 
 
+def test_the_reader_of_a_holding_sees_the_view_of_its_account():
+    world = market()
+    trade = report(world, *sale("a", "b/1"), pay("a", "sse", 7))
+    close(world)
+
+    def as_issuer(name=""):
+        return asked(world, "issuer", FirmTrade, "firm_trade", trade, ACCOUNTS.get(name, b""), 0)
+
+    assert [NAMES[as_issuer(name).account] for name in ("", "a")] == ["a", "a"]
+    assert (as_issuer("a").quantity.agreed, as_issuer("a").charges) == (40, ())
+    with pytest.raises((NoView, NotEntitled), match="may not read"):
+        as_issuer("c")
+
+
+def test_each_piece_has_its_own_lock_and_request_to_cancel():
+    world = market()
+    ours, theirs = pair(world)
+    assert [view(world, ours, name).pair for name in "ab"] == [theirs, ours]
+    allocate(world, ours, "b", ("b", 10), ("b", 10), ("b", 20))
+    cancel(world, part_id(ours, 1), "a")
+    cancel(world, part_id(ours, 2), "a", "b")
+    world.do(LockInstruction(part_id(ours, 3), ACCOUNTS["a"]), "a")
+    for name, asked_by in ("a", "ours"), ("b", "theirs"):
+        first, second, third = view(world, ours, name).pieces
+        assert [each.cancellation for each in (first, second, third)] == [asked_by, "none", "none"]
+        assert [each.is_locked for each in (first, second, third)] == [False, False, True]
+        assert (second.status, second.reason) == ("cancelled", "CANI")
+
+
 def line(giver, taker, asset=CASH, settled=1):
     return TradeLine(giver, taker, asset, 2, 5, settled, 3)
 

@@ -81,7 +81,8 @@ def firm_trade(read: Reading, instruction: bytes, account: bytes = b"", skip: in
     named = require_visible(read, instruction)
     start = Found(*principal_of(books, instruction), read.block.height, books)
     account = account or _default_account(read, named, start)
-    read.scope.require("the trades of", [account])
+    if not _may_read_holding(read, account, start):
+        read.scope.require("the trades of", [account])
     own = own_trade(start, account, firm_of)
     trade, account = [each for each in own.lineage if each.found is start or _may_read(read, each.found)][-1]
     if not takes_part(trade, account, firm_of):
@@ -96,6 +97,7 @@ def firm_trade(read: Reading, instruction: bytes, account: bytes = b"", skip: in
     return FirmTrade(
         trade=trade.key,
         side=own.side if side else b"",
+        pair=(side or trade.row).pair,
         account=trader.account,
         own_reference=own.own_reference,
         common_reference=own.common_reference,
@@ -109,6 +111,7 @@ def firm_trade(read: Reading, instruction: bytes, account: bytes = b"", skip: in
         price=price,
         charges=view.lines(_merged(each for each in view.charges(done) if trader.is_in(each.leg))),
         status=_status_before_matching(trade.row) or done.status,
+        has_all_legs=trade.row.legs_there == trade.row.leg_count,
         reason=reason,
         why=why,
         reason_piece=reason_piece,
@@ -124,10 +127,16 @@ def _may_read(read: Reading, found: Found) -> bool:
     return concerns(read, found.key, found.row)
 
 
+def _may_read_holding(read: Reading, account: bytes, trade: Found) -> bool:
+    """Return whether the reader may read a holding of an account that the trade moves, as its depository may."""
+    legs = () if read.scope.reads_all else legs_of(read.books, trade.key)
+    return any(account in (leg.giver, leg.taker) and read.scope.may_read(account, leg.asset) for leg in legs)
+
+
 def _default_account(read: Reading, named: InstructionRow, trade: Found) -> bytes:
     accounts = named.by, named.counterparty, *accounts_in((*legs_of(read.books, trade.key), *trade.row.added_charges))
-    for account in filter(None, accounts):
-        if read.scope.may_read(account):
+    for may_read in read.scope.may_read, partial(_may_read_holding, read, trade=trade):
+        if account := next(filter(may_read, filter(None, accounts)), b""):
             return account
     raise read.scope.refusal(f"a firm's view of trade {trade.key.hex()[:8]}")
 
@@ -287,7 +296,20 @@ class _View:
         found = Found(place.key, require_instruction(books, place.key), self._trade.height, books)
         row, legs = found.row, labelled_legs(found.books, found.row, legs_of(books, place.key))
         amounts = [_Amounts(leg, leg.amount * bool(row.final.height), leg.amount * row.is_open) for leg in legs]
-        deliveries, price = self.principal_lines(found, amounts) if _may_read(self._read, found) else ((), ())
+        is_visible = _may_read(self._read, found)
+        deliveries, price = self.principal_lines(found, amounts) if is_visible else ((), ())
         status = _status_before_matching(row) or Fulfilment(found, legs, [], [found], False, True).status
         account = self.trader.account_in(legs)
-        return TradePiece(*place, account, deliveries, price, status, row.final.height, row.final.time_ms)
+        is_shown_open = is_visible and row.is_open
+        return TradePiece(
+            *place,
+            account=account,
+            deliveries=deliveries,
+            price=price,
+            status=status,
+            final_height=row.final.height,
+            final_ms=row.final.time_ms,
+            reason=str(row.reason) if is_visible else "",
+            is_locked=is_shown_open and row.is_locked,
+            cancellation=self.cancellation([found] if is_shown_open else []),
+        )
