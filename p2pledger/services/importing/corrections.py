@@ -19,8 +19,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.importing.booking import CORRECT, ImportedTrade, Plan, reference_salt
-from p2pledger.services.importing.instructions import CANCELLED, PENDING, Options
+from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.market import Market, Position
+from p2pledger.services.importing.outcomes import CANCELLED, PENDING
 from p2pledger.services.importing.report import MAX_LISTED, Correction
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import Row, Staging, State

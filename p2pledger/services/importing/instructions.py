@@ -6,10 +6,11 @@ finds all versions. ``booking.py`` derives their identifiers, and ``corrections.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
-from itertools import accumulate, product
+from itertools import product
 from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Client
@@ -19,16 +20,13 @@ from p2pledger.client.api.reading.retired import INDEX_UNAVAILABLE_CODES, fetch_
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.settlement.rows import (
     REJECTED_BY_PARTICIPANT,
-    REPLACED,
     InstructionRow,
     split_identifiers,
 )
-from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct
-from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.names import asset_text, object_id
-from p2pledger.primitives.responses.matching import NOVATED
-from p2pledger.primitives.responses.views import InstructionLine, InstructionList, InstructionStatement
+from p2pledger.primitives.responses.firm_trade import FirmTrade
+from p2pledger.primitives.responses.views import InstructionLine, InstructionList, InstructionStatement, LegLine
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.importing.booking import (
     DERIVED_REFERENCE,
@@ -42,17 +40,22 @@ from p2pledger.services.importing.booking import (
 )
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.market import Market, Position
+from p2pledger.services.importing.outcomes import (
+    CANCELLED,
+    CANCELLING,
+    NOT_THERE,
+    PENDING,
+    RETIRED,
+    SETTLED,
+    combined_status,
+    fetch_views,
+    is_divided,
+    moves,
+    settled_changes,
+)
 from p2pledger.services.importing.staging import Changes, Progress, Row, Staging, State
 from p2pledger.services.importing.vocabulary import AMEND
 
-SETTLED: Final = "settled"
-PENDING: Final = "pending"
-CANCELLED: Final = "cancelled"
-RETIRED: Final = "retired"
-"""The status of a trade of which the ledger keeps only the identifier. It is assumed settled; its terms are unknown."""
-CANCELLING: Final = "cancelling"
-"""The status of a pending trade that must not be settled, because its row or a participant cancels it."""
-NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
 _NEEDS_INDEX: Final = "Only an index shows how it ended: ask a node with one, or remove the row"
 _SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
 _PAGE: Final = 1_000
@@ -410,17 +413,20 @@ class Search:
         if not is_same:
             await self._market.look_up([found.legs[0].giver, found.legs[0].taker])
         column, was = ("", "") if is_same else self._difference(trade, found)
-        is_cut = column in ("quantity", "amount")  # After a partial settlement, the legs hold only the rest.
-        may_undo = trade.action or self._options.correct
-        pieces = await _pieces(queries, found) if is_cut or may_undo or status == CANCELLED else _Pieces()
-        if is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces.found]):
-            is_same, column, was = True, "", ""
-        status, changes = await _outcome(queries, found, pieces)
+        is_cut = column in ("currency", "quantity", "amount")  # The legs may be a rest, or end with a charge.
+        changes, has_pieces = _changes_of(found) if status == SETTLED else [], False
+        if is_cut or trade.action or self._options.correct or status == CANCELLED:
+            views = await fetch_views(queries, found, [trade.by] if trade.by else [delivery.giver, delivery.taker])
+            has_pieces = not views or is_divided(views[0])  # Without a view, it is itself a piece of a trade.
+            if views:
+                status, changes = combined_status(views), settled_changes(views)
+                if is_cut and not self._difference(trade, _as_agreed(found, views[0]))[0]:
+                    is_same, column, was = True, "", ""
         days, sides = (found.trade_day, line.settle_day), (delivery.giver, delivery.taker)
         legs = delivery.asset, delivery.amount, payment.asset, payment.amount * (len(found.legs) > 1)
         booked = ImportedTrade(trade.salt, line.reference, *days, *sides, *legs, found.calendar, version=version or 0)
         is_own = version is not None and (version > 0 or line.by == trade.seller)
-        return Booking(found, booked, is_own, is_same, column, was, status, changes, any(pieces))
+        return Booking(found, booked, is_own, is_same, column, was, status, changes, has_pieces)
 
     def _obstacle(self, trade: ImportedTrade, booking: Booking, live_count: int, *, is_repeated: bool) -> str:
         """Return why a row may not undo a booking, or ""."""
@@ -515,78 +521,21 @@ def _version(trade: ImportedTrade, found: InstructionStatement) -> int | None:
     return None
 
 
-class _Pieces(NamedTuple):
-    """The instructions that derive from an instruction: its parts, allocations and novated sides.
-
-    ``missing`` lists the accounts whose novated side (against the central counterparty) has retired and is in no index.
-    """
-
-    found: Sequence[InstructionStatement] = ()
-    missing: Sequence[bytes] = ()
+def _changes_of(found: InstructionStatement) -> Changes:
+    return [change for leg in found.legs for change in moves(leg.giver, leg.taker, leg.asset, leg.amount)]
 
 
-async def _pieces(queries: Queries, found: InstructionStatement) -> _Pieces:
-    """Return an instruction's settled parts, and then its allocations or its sides with a central counterparty."""
-
-    async def exists(identifier: bytes, *, query_index: bool = False) -> bool:
-        try:
-            pieces.append(await _instruction(queries, identifier, query_index=query_index))
-        except RequestFailed as error:
-            if error.code not in NOT_THERE:
-                raise
-            return error.code == "not_entitled"
-        return True
-
-    pieces, missing = list[InstructionStatement](), list[bytes]()
-    number = 1
-    while await exists(part_id(found.line.id, number)) and len(pieces) == number:
-        number += 1
-    if found.line.rule == NOVATED:  # A side from before rules version 5 can retire before its original.
-        for account in {side for leg in found.legs for side in (leg.giver, leg.taker)}:
-            for query_index, whole in product((False, True), filter(None, (found.line.id, found.pair))):
-                if await exists(side_id(whole, account), query_index=query_index):
-                    break
-            else:
-                missing.append(account)
-    return _Pieces(pieces, missing)
+def _as_agreed(found: InstructionStatement, view: FirmTrade) -> InstructionStatement:
+    """Return an instruction with its trade's whole delivery and price, and without charges."""
+    if len(view.deliveries) != 1 or len(view.price) > 1:
+        return found
+    lines = *view.deliveries, *view.price
+    return replace(found, legs=tuple(LegLine(x.giver, x.taker, x.asset, x.decimals, x.agreed) for x in lines))
 
 
-def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int, int]]:
-    """Yield the running totals of quantity and amount."""
-    quantities = (each.legs[0].amount for each in instructions)
-    amounts = (sum(leg.amount for leg in each.legs[1:]) for each in instructions)
-    return zip(accumulate(quantities), accumulate(amounts), strict=True)
-
-
-async def _outcome(queries: Queries, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
-    """Return the overall status of an instruction and its ``pieces``, and the holding changes that have settled.
-
-    A side in ``pieces.missing`` is assumed to have settled, like a ``RETIRED`` trade. If it did not, the reconciliation
-    shows a break.
-    """
-    status, changes = _status(found.line.processing, found.line.settlement), Changes()
-    statuses = set() if found.line.rule in REPLACED else {status}
-    for leg in found.legs if status == SETTLED else ():
-        changes += [((leg.giver, leg.asset), -leg.amount), ((leg.taker, leg.asset), leg.amount)]
-    sides = {side_id(whole, leg.giver) for whole in (found.line.id, found.pair) if whole for leg in found.legs}
-    central = next((each.line.by for each in pieces.found if each.line.id in sides), None)
-    for account in pieces.missing:
-        statuses.add(RETIRED)
-        for leg in found.legs:
-            change = leg.amount * ((leg.taker == account) - (leg.giver == account))
-            changes += [((account, leg.asset), change), *([((central, leg.asset), -change)] if central else [])]
-    for piece in pieces.found:
-        status, more = await _outcome(queries, piece, await _pieces(queries, piece))
-        statuses.add(status)
-        changes += more
-    return next(
-        (each for each in (PENDING, CANCELLED, RETIRED) if each in statuses), SETTLED if statuses else CANCELLED
-    ), changes
-
-
-async def _instruction(queries: Queries, identifier: bytes, *, query_index: bool = False) -> InstructionStatement:
-    """Fetch an instruction. For an unknown identifier, an index is asked only if ``query_index`` is set."""
-    view = partial(Queries.view, queries) if isinstance(queries, Client) and not query_index else queries.view
+async def _instruction(queries: Queries, identifier: bytes) -> InstructionStatement:
+    """Fetch an instruction. No index is asked for an unknown identifier."""
+    view = partial(Queries.view, queries) if isinstance(queries, Client) else queries.view
     return (await view(InstructionStatement, "instruction", identifier)).statement
 
 

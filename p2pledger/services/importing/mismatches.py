@@ -8,8 +8,8 @@ from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.responses.matching import TradeBreak
 from p2pledger.services.importing.booking import ImportedTrade, reference_salt
-from p2pledger.services.importing.instructions import PENDING
 from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.outcomes import PENDING
 from p2pledger.services.importing.staging import Staging
 
 

@@ -27,15 +27,8 @@ from p2pledger.services.importing.booking import (
     reversal_id,
     side_key,
 )
-from p2pledger.services.importing.instructions import (
-    CANCELLED,
-    CANCELLING,
-    NOT_THERE,
-    PENDING,
-    SETTLED,
-    Booking,
-    Search,
-)
+from p2pledger.services.importing.instructions import Booking, Search
+from p2pledger.services.importing.outcomes import CANCELLED, CANCELLING, NOT_THERE, PENDING, SETTLED
 from p2pledger.services.importing.staging import Row
 from p2pledger.services.importing.vocabulary import AMEND, PLACE_OF_TRADE
 

@@ -58,9 +58,10 @@ from p2pledger.services.importing.equal_terms import (
     terms_of,
     tolerance_of,
 )
-from p2pledger.services.importing.instructions import PENDING, Options
+from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.near_trades import NearTrades
+from p2pledger.services.importing.outcomes import PENDING
 from p2pledger.services.importing.report import MAX_LISTED, Discrepancy, PairedRow
 from p2pledger.services.importing.sending import ENTERED_AS_SIDE, Job, Sender, pages_of, refusal
 from p2pledger.services.importing.staging import Row, Staging, State

@@ -30,11 +30,12 @@ from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.customers import warn_of_own_accounts
 from p2pledger.services.importing.holdings import Holdings
-from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
+from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.invitations import write_invitations
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, PartialMarket, Position
 from p2pledger.services.importing.mismatches import note_mismatches
+from p2pledger.services.importing.outcomes import CANCELLED, CANCELLING, PENDING, SETTLED
 from p2pledger.services.importing.previews import preview_bookings
 from p2pledger.services.importing.reading import Files, stage
 from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Discrepancy, Problem, Report, group_problems

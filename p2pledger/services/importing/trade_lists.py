@@ -22,7 +22,6 @@ from functools import partial
 
 from p2pledger.client.api.reading.paging import fetch_all_pages
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.market.bookings import (
     BOOKED,
@@ -39,6 +38,7 @@ from p2pledger.primitives.responses.bookings import BookedTradeList, UnpairedBoo
 from p2pledger.services.importing.booking import ImportedTrade
 from p2pledger.services.importing.equal_terms import UNAVAILABLE, ByTerms, refuse_repeat, terms_of, tolerance_of
 from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.outcomes import CANCELLED, status_of
 from p2pledger.services.importing.sending import Job, Sender
 from p2pledger.services.importing.staging import Row, Staging, State
 from p2pledger.services.importing.unattributed import UnattributedRows
@@ -215,8 +215,7 @@ class TradeLists:
     async def _is_cancelled(self, prefix: bytes) -> bool:
         client = self._market.client
         for found in (await client.identifiers("instruction", prefix.hex())).statement.lines:
-            line = (await client.instruction(found.id)).statement.line
-            if line.processing in ("cancelled", "rejected") and line.rule not in REPLACED:
+            if status_of((await client.firm_trade(found.id)).statement) == CANCELLED:
                 return True
         return False
 

@@ -25,9 +25,10 @@ from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.booking import REPLACE, ImportedTrade, reference_salt, side_key
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.corrections import Corrections
-from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, RETIRED, SETTLED, Options
+from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.mapping import BY_CONTENT, Format
 from p2pledger.services.importing.market import Market, Position, units
+from p2pledger.services.importing.outcomes import CANCELLED, CANCELLING, PENDING, RETIRED, SETTLED
 from p2pledger.services.importing.own_sides import OwnSideSearch
 from p2pledger.services.importing.pairing import Pairing
 from p2pledger.services.importing.places import Places

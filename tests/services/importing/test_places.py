@@ -154,3 +154,18 @@ def test_a_row_that_names_a_venue_has_no_charges_in_its_payment(market, header):
     assert (problem.row, problem.column, "the venue's price" in problem.cause) == (2, "charge", True)
     report = market.run(path, format=Format(own_side=True, charges="separate", ignore=("Net Amount",)))
     assert [(each.reference, each.their_reference) for each in report.paired] == [("a", "V0")]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("party", [SELLER, BUYER])
+def test_each_side_of_an_allocated_block_has_the_status_of_its_allocations(market, party):
+    for each in (SELLER, BUYER):
+        market.load(each, "block,4,40").check()
+    ledger = market.cluster.ledger()
+    block = ledger.client.instruction_list(by=ledger.names().accounts[SELLER], reference="block").statement.lines[0]
+    shares = {"allocations": f"{BUYER},1; {BUYER},3", "agreed_by": SELLER}
+    ledger.do("allocate_block", instruction=block.line.id.hex(), account=BUYER, asset=BOND, **shares).check()
+    report = market.load(party, "block,4,40")
+    assert (report.trades["pending"], discrepancies(report)) == (1, {})
+    assert market.delivered() == 4
+    assert market.load(party, "block,4,40").trades["settled"] == 1
