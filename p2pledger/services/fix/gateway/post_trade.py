@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import logging
 import re
+from collections.abc import Awaitable
 from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
 from p2pledger.client.api.preparing.own_sides import fetch_side_status
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_place_of_trade
+from p2pledger.client.api.reading.firm_trades import fetch_whole_trade, find_piece
+from p2pledger.client.api.views.base import Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.reading.days import settlement_day
 from p2pledger.primitives.codec import U64_MAX
@@ -22,8 +25,8 @@ from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, fit_own_reference
 from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.market.trading import Side
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.trading import BookLine
-from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.amounts import amount_of, amount_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.face_values import SET_FACE_VALUE_HINT
@@ -346,59 +349,57 @@ def _require_parts(message: Message, payment: Fraction) -> None:
             raise Refusal(Cause.PRICE, f"{named(Tag.AllocNetMoney)} is not the account's exact part of the payment")
 
 
-async def find_instruction(market: Market, identifier: bytes) -> InstructionStatement | None:
-    """Return an instruction; None if the ledger lacks it, has retired it, or hides it from the tenant."""
+async def _if_readable[T](reading: Awaitable[Viewed[T]]) -> T | None:
+    """Return a view of an instruction; None if the ledger lacks it, has retired it, or hides it from the tenant."""
     try:
-        return (await market.client.instruction(identifier)).statement
+        return (await reading).statement
     except RequestFailed as error:
         if error.code not in ("unknown_instruction", "retired", "not_entitled"):
             raise
         return None
 
 
-async def describe_unknown_place(market: Market, report: Message, found: InstructionStatement) -> str:
+async def find_trade(market: Market, identifier: bytes) -> FirmTrade | None:
+    """Return an instruction's trade as its sender sees it; None if the tenant cannot read it."""
+    return await _if_readable(market.client.firm_trade(identifier))
+
+
+async def describe_unknown_place(market: Market, report: Message, trade: FirmTrade) -> str:
     """Say that a report's LastMkt was not applied; empty if it was, or if the field has no effect."""
-    if is_cancellation(report) or await market.place_of_trade(report, found.legs[0].asset) != StatedPlace():
+    if is_cancellation(report) or not trade.deliveries:
+        return ""
+    if await market.place_of_trade(report, trade.deliveries[0].asset) != StatedPlace():
         return ""
     return f"{named(Tag.LastMkt)} = {report[Tag.LastMkt][:64]} is no venue of this security, so it was not applied"
 
 
-async def _describe_place(market: Market, report: Message, found: InstructionStatement) -> str:
+async def _describe_place(market: Market, report: Message, identifier: bytes, trade: FirmTrade) -> str:
     """Describe a side that waits for its venue, a side or a venue's report in doubt, and a linked report."""
-    line = found.line
-    if line.matching == "matched":
-        may_have_status = market.is_venue and bool(found.pair)
+    if trade.status == "unmatched":
+        may_have_status = trade.reason != "CMIS" or Tag.LastMkt in report
     else:
-        may_have_status = line.code != "CMIS" or Tag.LastMkt in report
+        may_have_status = market.is_venue and bool(trade.pair)
     if not may_have_status:
         return ""
-    place = await fetch_place_of_trade(market.client, line.id)
-    trade = f"trade {place.trade.hex()[:16]}" if place.trade else "a trade that has ended"
+    place = await fetch_place_of_trade(market.client, identifier)
+    other = f"trade {place.trade.hex()[:16]}" if place.trade else "a trade that has ended"
     step = "its firms decide" if market.is_venue else "send it again with LastMkt or TrdMatchID"
     return {
         "awaits_report": f"it waits for the report of {place.name}",
-        "in_doubt": f"it may be {trade}: {step}",
-        "linked_to_pair": f"linked to the firms' {trade}",
+        "in_doubt": f"it may be {other}: {step}",
+        "linked_to_pair": f"linked to the firms' {other}",
     }.get(place.status, "")
 
 
-async def describe_side(market: Market, report: Message, found: InstructionStatement) -> str:
-    """Describe a side's link, conflict or doubt, and the payment that settles if a tolerance applies."""
-    if place := await _describe_place(market, report, found):
+async def describe_side(market: Market, report: Message, identifier: bytes, trade: FirmTrade) -> str:
+    """Describe a side's link or doubt, and the payment that settles if a tolerance applies."""
+    if place := await _describe_place(market, report, identifier, trade):
         return place
-    if market.is_venue or found.line.code == "CMIS":
+    if market.is_venue or not trade.pair or (side := await fetch_side_status(market.client, identifier)) is None:
         return ""
-    side = await fetch_side_status(market.client, found.line.id)
-    if side is None or not side.trade:
-        return ""
-    if side.state == "conflicting":
-        return f"its terms differ from trade {side.trade.hex()[:16]}, which TrdMatchID names"
     notes = [f"linked to trade {side.trade.hex()[:16]}"] if side.state == "linked" else []
-    if side.tolerance:
-        is_follower = side.state == "matched" and side.trade != side.id
-        trade = await find_instruction(market, side.trade) if is_follower else found
-        payments = [leg for leg in trade.legs if leg.asset == found.legs[-1].asset] if trade else []
-        notes += [f"payment {amount_text(leg.amount, leg.decimals)}" for leg in payments]
+    if side.tolerance and (price := trade.amount):
+        notes.append(f"payment {amount_text(price.agreed, price.decimals)}")
     return ", ".join(notes)
 
 
@@ -407,7 +408,7 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
     if market.is_venue:
         raise Refusal(Cause.UNSUPPORTED, "a venue cannot allocate: the buyer or the seller signs, at its own gateway")
     security, book = await market.instrument(message)
-    found = await find_instruction(market, block)
+    found = await _if_readable(market.client.instruction(block))
     own = {market.accounts[name] for name in session.accounts.values()}
     if found is None or not any(own & {leg.giver, leg.taker} for leg in found.legs):
         raise Refusal(Cause.UNKNOWN_RECORD, f"this session's accounts have no instruction {block.hex()}")
@@ -424,12 +425,13 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
     for tag, known in (Tag.TradeDate, found.trade_day), (Tag.SettlDate, found.line.settle_day):
         if tag in message and day(message, tag) != known:
             raise Refusal(Cause.MISMATCH, f"{named(tag)} of the trade is {day_text(known)}")
-    payment = next((x for x in found.legs if (x.giver, x.taker) == (delivery.taker, delivery.giver)), None)
+    trade = await fetch_whole_trade(market.client, block, account)
+    payment = (find_piece(trade, block) or trade).amount
     if payment is not None and _currency(message) not in ("", code_of(payment.asset)):
         raise Refusal(Cause.MISMATCH, f"{named(Tag.Currency)} of the trade is {code_of(payment.asset)}")
     if payment is not None and Tag.AvgPx in message:
-        if _cash(message, Tag.Quantity, Tag.AvgPx, notation, payment.decimals) != payment.amount:
-            paid = amount_text(payment.amount, payment.decimals)
+        if _cash(message, Tag.Quantity, Tag.AvgPx, notation, payment.decimals) != payment.agreed:
+            paid = amount_text(payment.agreed, payment.decimals)
             raise Refusal(Cause.PRICE, f"{named(Tag.AvgPx)} and the amounts do not give the trade's payment, {paid}")
     shares = [
         Allocation(
@@ -439,5 +441,5 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
         for each in message.group(Tag.NoAllocs)
     ]
     if any(Tag.AllocNetMoney in each for each in message.group(Tag.NoAllocs)):
-        _require_parts(message, Fraction(payment.amount, 10**payment.decimals) if payment else Fraction())
+        _require_parts(message, Fraction(payment.agreed, 10**payment.decimals) if payment else Fraction())
     return AllocateBlock(block, account, security, tuple(shares))

@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.primitives.reasons import Reason, reason_message
-from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.services.fix.dictionary import FIX44
 from p2pledger.services.fix.gateway.fields import NO_SYMBOL, Cause, Refusal, wire_text
 from p2pledger.services.fix.gateway.post_trade import is_cancellation
@@ -225,35 +225,35 @@ def mass_cancel_report(request: Message, version: str, time_ms: int, affected: i
 def acceptance(
     request: Message,
     identifier: bytes,
-    found: InstructionStatement | None,
+    trade: FirmTrade | None,
     time_ms: int,
     note: str = "",
     warning: str = "",
 ) -> Message:
     """Return the acceptance of a trade capture (AE) or allocation (J) that the ledger has executed.
 
-    ``found`` is the resulting instruction, and ``note`` relates it to its trade. ``warning`` ends the text.
+    ``trade`` is the sender's view of the result, and ``note`` relates its side to it. ``warning`` ends the text.
     """
     if request.type == "J":
         return _allocation_answer(request, {Tag.AllocStatus: 0}, "", time_ms)
     kind, text = TRADE_CANCEL if is_cancellation(request) else TRADE, ""
-    if found is not None:
-        line = found.line
-        text = ", ".join(filter(None, (line.processing, line.matching, line.settlement, line.rule, note)))
-        is_conflicting = bool(note) and line.matching == "unmatched"
-        if kind == TRADE_CANCEL and line.processing != "cancelled":
-            others = ", ".join(
-                each.name or each.account.hex() for each in found.participants if not each.wants_to_cancel
-            )
-            kind, text = PENDING_CANCEL, f"{text}; it is cancelled only if {others} also cancel"
-        elif (
-            kind == TRADE
-            and not is_conflicting
-            and (others := ", ".join(x.name or x.account.hex() for x in found.participants if not x.affirmed))
-        ):
-            text += f"; it waits for {others}"
+    if trade is not None:
+        text = _trade_text(trade, note)
+        if kind == TRADE_CANCEL and trade.is_open:
+            kind, text = PENDING_CANCEL, f"{text}; it is cancelled only if the other participants also cancel"
     body: dict[int, Value] = {Tag.ExecType: kind, Tag.TrdRptStatus: 0, Tag.ExecID: identifier.hex()}
     return _trade_answer(request, body, wire_text("; ".join(filter(None, (text, warning)))), time_ms)
+
+
+def _trade_text(trade: FirmTrade, note: str) -> str:
+    """Return a trade's status, the note, and its reason unless that is routine or the note has given it."""
+    status = trade.status.replace("_", " ")
+    if trade.status == "unmatched":
+        status = "accepted, unmatched"
+    elif trade.is_open or trade.status == "settled":
+        status = f"accepted, matched, {status}"
+    is_explained = trade.reason in ("FUTU", "CYCL") or (bool(note) and trade.status == "unmatched")
+    return ", ".join(filter(None, (status, note))) + ("" if is_explained or not trade.why else f"; {trade.why}")
 
 
 def _trade_answer(request: Message, body: dict[int, Value], text: str, time_ms: int) -> Message:

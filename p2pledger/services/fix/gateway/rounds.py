@@ -61,8 +61,8 @@ from p2pledger.primitives.market.instructions import Cancel, Instruct
 from p2pledger.primitives.market.repeats import entry_salt, is_named_by_terms
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, TimeInForce
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.trading import TradingOrderLine
-from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
@@ -73,7 +73,7 @@ from p2pledger.services.fix.gateway.post_trade import (
     allocation,
     describe_side,
     describe_unknown_place,
-    find_instruction,
+    find_trade,
     instruction,
     is_cancellation,
 )
@@ -414,24 +414,23 @@ class Rounds:
         if unpaid is not None:
             unpaid.check()
 
-    async def _read_captured(self, request: Request) -> tuple[InstructionStatement | None, str, str]:
-        """Return the instruction of an executed trade capture, with the note and the warning for its acceptance."""
-        market, report = self._market, unpacked(request.message)
-        if (found := await find_instruction(market, request.record or request.target)) is None:
+    async def _read_captured(self, request: Request) -> tuple[FirmTrade | None, str, str]:
+        """Return the trade of an executed trade capture, with the note and the warning for its acceptance."""
+        market, report, identifier = self._market, unpacked(request.message), request.record or request.target
+        if (trade := await find_trade(market, identifier)) is None:
             return None, "", ""
-        return found, await describe_side(market, report, found), await describe_unknown_place(market, report, found)
+        note = await describe_side(market, report, identifier, trade)
+        return trade, note, await describe_unknown_place(market, report, trade)
 
-    def _executed(
-        self, request: Request, outcome: Outcome, found: InstructionStatement | None, note: str, warning: str
-    ) -> None:
+    def _executed(self, request: Request, outcome: Outcome, trade: FirmTrade | None, note: str, warning: str) -> None:
         if request.type not in ("AE", "J"):
             request.state, request.signed = State.EXECUTED, b""
             self._records.save(request)
-        elif found is not None and found.line.processing == "rejected":
-            self._tenant.refuse(request, Refusal(Cause.OTHER, f"the ledger rejected the trade: {found.line.rule}"))
+        elif trade is not None and trade.status == "rejected":
+            self._tenant.refuse(request, Refusal(Cause.OTHER, f"the ledger rejected the trade: {trade.why}"))
         else:
             message, identifier = unpacked(request.message), request.record or request.target
-            self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms, note, warning))
+            self._tenant.answer(request, acceptance(message, identifier, trade, outcome.time_ms, note, warning))
 
     def _was_premature(self, request: Request, outcome: Outcome, executed_height: int) -> bool:
         if request.state == State.HELD and not (request.ends_order and outcome.code in _GONE):

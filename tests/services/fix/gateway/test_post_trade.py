@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger import Cluster
 from p2pledger.primitives.market.fails import part_id
+from p2pledger.primitives.responses.matching import WITHDRAWN
 from p2pledger.services.fix.tags import Tag
 from tests.polling import await_until
 from tests.services.fix.gateway.market import BOND, CASH, SHARE, VENUE, Site, opening, session
@@ -236,3 +237,30 @@ async def test_a_side_that_names_a_venue_has_no_charges(site, version):
         for number, (place, charges, status, text) in enumerate(cases):
             buyer.trade(f"C{number}", BUYER | charges, SELLER, LastMkt=place, TrdMatchID=f"{site.symbol}-{number}")
             await buyer.expect("AR", text, TrdRptStatus=status)
+
+
+@pytest.mark.slow
+async def test_a_wrong_side_is_replaced_and_an_allocated_trade_is_not_called_cancelled(site):
+    buying = site.tenant("broker-1", session("B", ["broker-1"], ["trade_capture"]), venue=VENUE)
+    selling = site.tenant("broker-2", session("S", ["broker-2"], ["trade_capture"]), venue=VENUE)
+    async with (
+        site.gateway(buying, selling),
+        site.trader("B", "broker-1") as buyer,
+        site.trader("S", "broker-2") as seller,
+    ):
+        legs = f"broker-2,broker-1,{SHARE},100; broker-1,{VENUE},{CASH},2; broker-1,broker-2,{CASH},1025"
+        days = {"trade_day": str(buyer.today), "settle_day": str(buyer.today + timedelta(days=5))}
+        made = await site.ledger.do("instruct", by=VENUE, origin="venue", reference=site.symbol, legs=legs, **days)
+        trade = made.check().made
+        (await site.ledger.do("allow_partial", account="broker-2", on=True)).check()
+        terms = {"TrdMatchID": site.symbol, "SettlDate": buyer.today + timedelta(days=5), "SettlType": None}
+        buyer.trade("WRONG", BUYER, SELLER, LastQty=99, **terms)
+        await buyer.expect("AR", f"accepted, unmatched; its terms differ from trade {trade[:16]}")
+        buyer.trade("UNDO", BUYER, TradeReportTransType=1, TradeReportRefID="WRONG")
+        await buyer.expect("AR", WITHDRAWN, ExecType="H")
+        buyer.trade("T", BUYER, SELLER, **terms)
+        await buyer.expect("AR", f"accepted, matched, pending, linked to trade {trade[:16]}")
+        buyer.allocate("J", trade, {"broker-1": 100})
+        await buyer.expect("P", AllocStatus=0)
+        seller.trade("U", SELLER, BUYER, **terms)
+        await seller.expect("AR", f"accepted, matched, pending, linked to trade {trade[:16]}")
