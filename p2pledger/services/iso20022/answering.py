@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 
-from p2pledger.client.api.preparing.own_sides import fetch_side_status
 from p2pledger.client.api.preparing.references import resolve_instruction
+from p2pledger.client.api.reading.firm_trades import fetch_whole_trade, pieces_under
 from p2pledger.client.api.reading.index import Earlier
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.rpc.read_barrier import ReadBarriers
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement
-from p2pledger.services.iso20022.entering import find_instruction, instruction_id, parts_of, replacement_of
+from p2pledger.primitives.responses.firm_trade import FirmTrade, TradePiece
+from p2pledger.primitives.responses.freshness import NOT_LINEARIZABLE
+from p2pledger.services.iso20022.denials import is_request_gone
+from p2pledger.services.iso20022.entering import find_instruction, instruction_id
+from p2pledger.services.iso20022.identifiers import Identifiers
 from p2pledger.services.iso20022.inbox import Inbox, Message
-from p2pledger.services.iso20022.incoming import cancellation_in, entered_request
+from p2pledger.services.iso20022.incoming import Envelope, Rejected, cancellation_in, entered_request, identity_of
 from p2pledger.services.iso20022.outgoing import Recipient, cancellation_advice, confirmation, rejection, status_advice
 from p2pledger.services.iso20022.settings import Settings
 
@@ -49,23 +54,45 @@ class Answers:
         found = await self._find(text, account)
         if isinstance(found, Message):
             return rejection(found, self.settings)
-        reasons, recipient = await self.own_side(found, text, account)
-        return status_advice(reasons, recipient, is_overdue=await self._is_overdue(reasons.told))
+        trade, recipient = await self._own_trade(found, text, account)
+        return status_advice(trade, recipient, is_overdue=await self._is_overdue(trade))
 
     async def cancellation(self, message: Message) -> bytes:
         """Return the sese.027 for a cancellation request of the inbox. InvalidInput ``usage`` for any other message."""
         if (envelope := cancellation_in(self.inbox.body(message.number))) is None:
             hint = "'p2pledger message queue --all' lists the messages"
             raise InvalidInput(f"message {message.number} is not a cancellation request", hint=hint, code="usage")
-        found = (await self.client.instruction(message.instruction)).statement if message.instruction else None
-        return cancellation_advice(message, envelope, found, self.settings)
+        if not message.instruction:
+            return cancellation_advice(message, envelope, None, self.settings)
+        account = self._requester(message, envelope)
+        trade = await fetch_whole_trade(self.client, message.instruction, account)
+        if is_request_gone(trade, message.instruction):  # This node may not have the request's block yet.
+            await self._catch_up()
+            trade = await fetch_whole_trade(self.client, message.instruction, account)
+        return cancellation_advice(message, envelope, trade, self.settings)
 
-    async def _is_overdue(self, response: InstructionStatement) -> bool:
+    def _requester(self, message: Message, envelope: Envelope) -> bytes:
+        """Return the account of a cancellation request, or its sender if the settings no longer translate that."""
+        try:
+            return Identifiers(self.settings, self.names, {}).account(identity_of(envelope.document)[1], "SAFE")
+        except Rejected:
+            return message.account
+
+    async def _catch_up(self) -> None:
+        """Make later reads include every final block, if the network's engine can promise that."""
+        try:
+            if isinstance(self.client, ReadBarriers):
+                await self.client.read_barrier()
+        except RequestFailed as error:
+            if error.code != NOT_LINEARIZABLE:
+                raise
+
+    async def _is_overdue(self, trade: FirmTrade) -> bool:
         """Return whether the cut-off of the settlement date has passed. An idle network makes no block then."""
-        if response.calendar not in self._clocks:
-            self._clocks[response.calendar] = await self._read_clock(response.calendar)
-        calendar, now_ms = self._clocks[response.calendar]
-        return now_ms >= calendar.cut_off_ms(calendar.moved_on(response.line.settle_day)[0])
+        if trade.calendar not in self._clocks:
+            self._clocks[trade.calendar] = await self._read_clock(trade.calendar)
+        calendar, now_ms = self._clocks[trade.calendar]
+        return now_ms >= calendar.cut_off_ms(calendar.moved_on(trade.settle_day)[0])
 
     async def _read_clock(self, name: str) -> tuple[CalendarRow, int]:
         client, calendar = self.client, NO_CALENDAR
@@ -80,35 +107,20 @@ class Answers:
         return calendar, now_ms
 
     async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
-        """Return a confirmation (sese.025) for a part, counted from 1, or else for the latest settlement.
+        """Return a confirmation (sese.025) for a part, or else for the settlement that completed the trade.
 
+        Parts and allocations are counted from 1, in the order in which they settled.
         Raises InvalidInput ``not_settled``.
         """
         found = await self._find(text, account)
         if isinstance(found, Message):
             raise InvalidInput(f"{text} has not been entered on the ledger", why=found.reason, code="not_settled")
-        reasons, recipient = await self.own_side(found, text, account)
-        reported = reasons.told
-        trade = await self._linked_trade(reported)
-        parts = (
-            [_as_stated(each, reported, trade) for each in await parts_of(self.client, trade)]
-            if trade
-            else await parts_of(self.client, reported)
-        )
-        if not 0 <= part <= len(parts):
-            raise InvalidInput(f"{text} has no part {part}", why=f"it has {len(parts)}", code="not_settled")
-        if replacement_of(reported) and parts and all(each.line.settlement == "settled" for each in parts):
-            # Allocations leave no rest, so the one that settled last completes the trade.
-            last = max(range(len(parts)), key=lambda at: (max(each.height for each in parts[at].moments), at))
-            if part in (0, last + 1):
-                return confirmation(reported, parts[last], recipient, "PARC")
-        if part:
-            return confirmation(reported, parts[part - 1], recipient, "PAIN")
-        if parts and reported.line.settlement != "settled":
-            hint = f"Confirm its parts with --part, from 1 to {len(parts)}"
-            raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
-        settled = trade or await self.principal(reported)
-        return confirmation(reported, _as_stated(settled, reported, settled), recipient, "PARC" if parts else "")
+        trade, recipient = await self._own_trade(found, text, account)
+        piece = _choose_piece(pieces_under(trade, found), part, text)
+        if sum(bool(each.deliveries) for each in trade.pieces) <= 1:
+            return confirmation(trade, piece, recipient)
+        completes = trade.status == "settled" and piece == _in_settlement_order(trade.pieces)[-1]
+        return confirmation(trade, piece, recipient, "PARC" if completes else "PAIN")
 
     async def _find(self, text: str, account: bytes) -> bytes | Message:
         if account and (own := await find_instruction(self.client, instruction_id(account, text))):
@@ -132,66 +144,48 @@ class Answers:
                 error.hint = suggest_closest(text, [each for each in known if each not in ("", text)]) or error.hint
             raise
 
-    async def own_side(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
-        """Return the recipient's own instruction, if both sides have instructed."""
-        found = (await self.client.instruction_reasons(identifier)).statement
-        if found.told.pair and account and account == found.told.line.counterparty:
-            found = (await self.client.instruction_reasons(found.told.pair)).statement
-        if account not in (b"", found.told.line.by):
-            status = await fetch_side_status(self.client, found.told.line.id)
-            for link in status.links if status else ():
-                if (side := await fetch_side_status(self.client, link)) and side.sender == account:
-                    found = (await self.client.instruction_reasons(link)).statement
-        line = found.told.line
-        account = account or line.by
-        if account not in (line.by, line.counterparty, *(a for leg in found.told.legs for a in (leg.giver, leg.taker))):
-            raise InvalidInput(
-                f"{self.names.name_of(account) or account.hex()} is not a participant in {text}", code="usage"
-            )
-        origin = self.inbox.origin_of(line.id) if account == line.by else None
-        tx_id = text if line.id == instruction_id(account, text) else ""
-        if account == line.by and not any(account in (leg.giver, leg.taker) for leg in found.told.legs):
-            if side := await fetch_side_status(self.client, line.id):  # A linked side takes its trade's account.
-                account = side.participant
+    async def _own_trade(self, identifier: bytes, text: str, account: bytes) -> tuple[FirmTrade, Recipient]:
+        try:
+            trade = await fetch_whole_trade(self.client, identifier, account)
+        except RequestFailed as error:
+            if error.code != "not_a_participant":
+                raise
+            what = f"{self.names.name_of(account) or account.hex()} is not a participant in {text}"
+            raise InvalidInput(what, code="usage") from None
+        is_tx_id = trade.side == instruction_id(account or trade.account, text)
+        return trade, self.recipient(trade, text if is_tx_id else "")
+
+    def recipient(self, trade: FirmTrade, tx_id: str = "") -> Recipient:
+        """Return the firm that a trade is shown to, with its own message. ``tx_id`` serves if the inbox lacks that."""
+        origin = self.inbox.origin_of(trade.side) if trade.side else None
         if origin is None or not self.may_see(origin):
-            return found, Recipient(account, self.names, self.settings, tx_id=tx_id)
+            return Recipient(trade.account, self.names, self.settings, tx_id=tx_id)
         request = entered_request(self.inbox.body(origin.number))
-        return found, Recipient(account, self.names, self.settings, request, request.tx_id)
-
-    async def _linked_trade(self, response: InstructionStatement) -> InstructionStatement | None:
-        """Return the trade of a linked side; None for any other instruction."""
-        if not response.pair:
-            return None
-        trade = (await self.client.instruction(response.pair)).statement
-        return None if trade.pair == response.line.id else trade
-
-    async def principal(self, response: InstructionStatement) -> InstructionStatement:
-        """Return the instruction whose legs actually moved: ``response``, or the instruction that it was matched with.
-
-        The amounts of two matched instructions may differ within the tolerance, and only one instruction's legs settle.
-        """
-        if not response.pair or response.line.settlement != "settled":
-            return response
-        other = (await self.client.instruction(response.pair)).statement
-        if other.pair != response.line.id:  # It is linked.
-            return other
-        if set(other.legs) == set(response.legs):
-            return response
-        height, skip = max(moment.height for moment in response.moments), 0
-        while lines := (await self.client.settled(height, skip=skip)).statement.lines:
-            if any(line.id == response.pair for line in lines):
-                return other
-            skip += len(lines)
-        return response
+        return Recipient(trade.account, self.names, self.settings, request, request.tx_id)
 
 
-def _as_stated(
-    settled: InstructionStatement, side: InstructionStatement, trade: InstructionStatement
-) -> InstructionStatement:
-    """Return a side's trade, or a part of it, without the charges to or from parties that the side does not name."""
-    others = _accounts_of(trade) - _accounts_of(side)
-    return replace(settled, legs=tuple(leg for leg in settled.legs if others.isdisjoint((leg.giver, leg.taker))))
+def _in_settlement_order(pieces: Iterable[TradePiece]) -> list[TradePiece]:
+    """Return the deliveries that have settled, in an order to which later ones can only append."""
+    settled = (each for each in pieces if each.final_height and each.deliveries)
+    return sorted(settled, key=lambda each: (each.final_height, each.kind != "part", each.number, each.id))
 
 
-def _accounts_of(instruction: InstructionStatement) -> set[bytes]:
-    return {account for leg in instruction.legs for account in (leg.giver, leg.taker)}
+def _choose_piece(pieces: Sequence[TradePiece], part: int, text: str) -> TradePiece:
+    """Return the settlement with a number, or else the last one once all have settled.
+
+    The rest of an instruction that was only cut into parts has no number.
+    """
+    settled = _in_settlement_order(pieces) or [each for each in pieces if each.final_height]
+    has_one_rest = sum(each.kind != "part" for each in pieces if each.deliveries) <= 1
+    numbered = [each for each in settled if each.kind == "part" or not has_one_rest]
+    if part > len(numbered):
+        raise InvalidInput(f"{text} has no part {part}", why=f"{len(numbered)} have settled", code="not_settled")
+    if part:
+        return numbered[part - 1]
+    if not settled:
+        hint = "'p2pledger message out status' shows its status"
+        raise InvalidInput("the instruction has not settled", hint=hint, code="not_settled")
+    if not all(each.final_height for each in pieces):
+        hint = f"Confirm its parts with --part, from 1 to {len(numbered)}"
+        raise InvalidInput(f"{text} has not settled in full", hint=hint, code="not_settled")
+    return settled[-1]

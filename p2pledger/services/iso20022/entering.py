@@ -11,7 +11,6 @@ its trade date, and the inbox refuses new terms under the old TxId.
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -30,6 +29,7 @@ from p2pledger.client.api.preparing.party_cache import PartyCache, fetch_parties
 from p2pledger.client.api.preparing.places import StatedPlace, fetch_venues, read_place
 from p2pledger.client.api.preparing.references import resolve_instruction
 from p2pledger.client.api.preparing.signers import named_signers
+from p2pledger.client.api.reading.firm_trades import fetch_whole_trade, find_piece, pieces_under
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.client.api.sending.business_rules import require_business_rules
 from p2pledger.client.api.sending.signing import policy_keys
@@ -39,7 +39,6 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
-from p2pledger.market.features.settlement.rows import REPLACED
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.decimals import EXACT
@@ -47,7 +46,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.key_rings import by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.definitions import ISO20022_BYLAW, Definition
-from p2pledger.primitives.market.fails import AllowPartial, part_id
+from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import (
     Affirm,
     Cancel,
@@ -62,6 +61,7 @@ from p2pledger.primitives.market.sides import build_side
 from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, reason_message
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.matching import SideStatus, VenueName
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.schema.schemas import Operation
@@ -70,6 +70,7 @@ from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.definitions import fetch_definitions
 from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.amounts import MessageAmounts
+from p2pledger.services.iso20022.denials import Denial, find_denial
 from p2pledger.services.iso20022.identifiers import Identifiers, spellings_of
 from p2pledger.services.iso20022.inbox import Inbox, Message
 from p2pledger.services.iso20022.incoming import (
@@ -123,14 +124,6 @@ async def find_instruction(client: Queries, identifier: bytes) -> InstructionSta
         if error.code != "unknown_instruction":
             raise
         return None
-
-
-async def parts_of(client: Queries, whole: InstructionStatement) -> list[InstructionStatement]:
-    """Return the parts that were split from an instruction, in order."""
-    parts: list[InstructionStatement] = []
-    while part := await find_instruction(client, part_id(whole.line.id, len(parts) + 1)):
-        parts.append(part)
-    return parts
 
 
 @dataclass(frozen=True, slots=True)
@@ -460,18 +453,13 @@ class Gateway:
             if first != request:
                 raise _used(request, instruct, "has other terms")
             return False
-        # Parts that have settled were cut off its legs.
-        amounts: Counter[tuple[bytes, bytes, bytes]] = Counter()
-        for piece in (found, *await parts_of(self.client, found)):
-            amounts.update({(leg.giver, leg.taker, leg.asset): leg.amount for leg in piece.legs})
         line = found.line
         if self._was_entered(request, instruct.id):
             return True
-        has_legs = dict(amounts) == {(leg.giver, leg.taker, leg.asset): leg.amount for leg in instruct.legs}
         status = await fetch_side_status(self.client, instruct.id)  # A match may have changed its accounts.
         is_as_stated = status is not None and status.stated_digest == instruct.digest
         if (
-            not (is_as_stated or (has_legs and line.counterparty == instruct.counterparty))
+            not (is_as_stated or (line.counterparty == instruct.counterparty and await self._has_legs(found, instruct)))
             or line.reference != instruct.reference
             or (found.trade_day, line.settle_day) != (instruct.trade_day, instruct.settle_day)
             or (first.on_hold, first.allows_parts) != (request.on_hold, request.allows_parts)
@@ -480,6 +468,15 @@ class Gateway:
         ):
             raise _used(request, instruct, "has other terms")
         return True
+
+    async def _has_legs(self, found: InstructionStatement, instruct: Instruct) -> bool:
+        """Return whether an instruction has a message's legs, or had them before parts were cut off."""
+        wanted = {(leg.giver, leg.taker, leg.asset, leg.amount) for leg in instruct.legs}
+        if wanted == {(leg.giver, leg.taker, leg.asset, leg.amount) for leg in found.legs}:
+            return True
+        trade = (await self.client.firm_trade(found.line.id)).statement
+        agreed = {(line.giver, line.taker, line.asset, line.agreed) for line in (*trade.deliveries, *trade.price)}
+        return trade.piece_count > 1 and wanted == agreed
 
     async def _instruct(self, request: Request) -> Instruct:
         texts = request.account, request.counterparty, request.cash_account, request.counterparty_cash_account
@@ -548,28 +545,28 @@ class Gateway:
         # The signer comes first, so that a refusal tells a stranger nothing about the instruction.
         own = Cancel(instruction_id(account, request.tx_id), account)
         payer, keypairs = await self._find_signers([own], message.sender)
-        found = await self._to_cancel(account, request)
+        found, trade = await self._to_cancel(account, request)
         side = await fetch_side_status(self.client, found.line.id)
         actor = side.participant if side and side.sender == account else account
         if _is_cancelled_by(found, actor) and not (side and side.state == "rejected"):
             return found.line.id, False
-        if why := replacement_of(found):
-            raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=why, code="OTHR")
+        if find_piece(trade, found.line.id) is None and (denial := find_denial(trade, found.line.id)):
+            raise Rejected(f"instruction {request.tx_id} cannot be cancelled", why=denial.why, code=denial.code)
         if objection:
             raise objection
         self.inbox.mark_sent(message, "")
         outcome = await transact([Cancel(found.line.id, actor)], payer, keypairs)
         if outcome.ok:
             return found.line.id, True
-        found = await self._to_cancel(account, request)
+        found, trade = await self._to_cancel(account, request)
         if _is_cancelled_by(found, actor):  # Another process was faster.
             return found.line.id, False
-        code = denial_of(found) or ("DPRG" if outcome.code == Reason.CYCLE_CLOSED else "OTHR")
+        denial = find_denial(trade, found.line.id) or Denial("DPRG" if outcome.code == Reason.CYCLE_CLOSED else "OTHR")
         why = reason_message(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
-        raise Rejected(f"the ledger refused to cancel {request.tx_id}", why=why, code=code)
+        raise Rejected(f"the ledger refused to cancel {request.tx_id}", why=why, code=denial.code)
 
-    async def _to_cancel(self, account: bytes, request: Cancellation) -> InstructionStatement:
-        """Find the instruction by its TxId or, if it did not come as a message, by the ledger's identifier."""
+    async def _to_cancel(self, account: bytes, request: Cancellation) -> tuple[InstructionStatement, FirmTrade]:
+        """Find the instruction and its trade, by the TxId or, if it was no message, by the ledger's identifier."""
         ledger_id = request.ledger_id.lower()
         try:
             found = await find_instruction(self.client, instruction_id(account, request.tx_id))
@@ -587,6 +584,7 @@ class Gateway:
             found = None
         if found is None or account not in (found.line.by, *(each.account for each in found.participants)):
             raise Rejected(f"{request.account} has no instruction {request.tx_id} to cancel", code="NRGN")
+        trade = await fetch_whole_trade(self.client, found.line.id, account)
         deliveries = [leg for leg in found.legs if is_security(leg.asset)]
         own = {account}
         if found.line.by == account and (side := await fetch_side_status(self.client, found.line.id)):
@@ -594,27 +592,27 @@ class Gateway:
         for element, agrees in {
             "MktInfrstrctrTxId": ledger_id in ("", found.line.id[:16].hex()),
             "SctiesMvmntTp": any((leg.giver if request.delivers else leg.taker) in own for leg in deliveries),
-            "Pmt": not request.is_free or len(deliveries) == len(found.legs),
+            "Pmt": not (request.is_free and trade.price),
             "TxDtls/FinInstrmId": self._identifiers.isins(request) <= {leg.asset[:12].decode() for leg in deliveries},
-            "TxDtls/SttlmQty": await self._has_quantity(found, request),
+            "TxDtls/SttlmQty": self._has_quantity(found, trade, request),
         }.items():
             if not agrees:
                 raise Rejected(f"{element} does not match instruction {request.tx_id}", code="REFE")
-        return found
+        return found, trade
 
-    async def _has_quantity(self, found: InstructionStatement, request: Cancellation) -> bool:
+    def _has_quantity(self, found: InstructionStatement, trade: FirmTrade, request: Cancellation) -> bool:
         """Return whether a cancellation request names the instructed or the open quantity.
 
         A partial cancellation is not possible.
         """
         if request.quantity is None:
             return True
-        parts = await parts_of(self.client, found)
+        deliveries = [line for piece in pieces_under(trade, found.line.id) for line in piece.deliveries]
         for leg in (each for each in found.legs if is_security(each.asset)):
             face = (face_value_of(self.settings.face_values, leg.asset) or 0) if request.is_face_amount else 1
-            settled = sum(each.amount for part in parts for each in part.legs if each.asset == leg.asset)
-            quantities = (amount_of(units, leg.decimals) for units in (leg.amount, leg.amount + settled))
-            if request.quantity in (EXACT.multiply(each, face) for each in quantities):
+            lines = [line for line in deliveries if line.asset == leg.asset]
+            totals = leg.amount, sum(line.agreed for line in lines), sum(line.open for line in lines)
+            if request.quantity in (EXACT.multiply(amount_of(each, leg.decimals), face) for each in totals if each):
                 return True
         return False
 
@@ -653,24 +651,8 @@ def _used(request: Request, instruct: Instruct, state: str) -> Rejected:
     return Rejected(what, hint="Give a new instruction a new TxId", code="REFE")
 
 
-def replacement_of(found: InstructionStatement) -> str:
-    """Return why a cancelled instruction can still settle, as allocations or novated sides; empty if it cannot."""
-    if found.line.processing == "cancelled" and found.line.rule in REPLACED:
-        return f"it was {found.line.rule}, which must be cancelled one by one"
-    return ""
-
-
 def is_security(asset: bytes) -> bool:
     return is_valid_isin(asset_text(asset).partition("@")[0])
-
-
-def denial_of(found: InstructionStatement) -> str:
-    """Return the sese.027 reason why an instruction can no longer be cancelled; empty if it can."""
-    if found.line.settlement == "settled":
-        return "DSET"
-    if found.line.processing in ("cancelled", "rejected"):
-        return "DCAN"
-    return "DPRG" if any(each.name == "irrevocable" and each.height for each in found.moments) else ""
 
 
 def _is_cancelled_by(found: InstructionStatement, account: bytes) -> bool:

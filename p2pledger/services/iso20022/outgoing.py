@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
@@ -13,17 +13,13 @@ from p2pledger.primitives.decimals import EXACT
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.views import (
-    InstructionReasons,
-    InstructionStatement,
-    LegLine,
-    PositionLine,
-    Positions,
-)
+from p2pledger.primitives.responses.firm_trade import FirmTrade, TradeLine, TradePiece
+from p2pledger.primitives.responses.views import PositionLine, Positions
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.services.face_values import face_value_of
-from p2pledger.services.iso20022.entering import denial_of, is_security, replacement_of
+from p2pledger.services.iso20022.denials import find_denial, is_cancelled_on_request, is_request_gone
+from p2pledger.services.iso20022.entering import is_security
 from p2pledger.services.iso20022.inbox import Message
 from p2pledger.services.iso20022.incoming import Envelope, Rejected, Request, read_cancellation
 from p2pledger.services.iso20022.schemas import find_schema_objection, official_faults, parse, write
@@ -65,11 +61,11 @@ def _reason(code: str, sentence: str) -> _Content:
     return {"Rsn": {"Cd/Cd": code, "AddtlRsnInf": sentence[:210]}}
 
 
-def references(response: InstructionStatement, to: Recipient) -> _Content:
+def references(trade: FirmTrade, to: Recipient) -> _Content:
     return {
-        "AcctOwnrTxId": to.tx_id or response.line.reference or _NO_REFERENCE,
-        "MktInfrstrctrTxId": response.line.id[:16].hex(),
-        "CtrPtyMktInfrstrctrTxId": response.pair[:16].hex(),
+        "AcctOwnrTxId": to.tx_id or trade.own_reference[:35] or _NO_REFERENCE,
+        "MktInfrstrctrTxId": (trade.side or trade.trade)[:16].hex(),
+        "CtrPtyMktInfrstrctrTxId": trade.pair[:16].hex(),
     }
 
 
@@ -81,12 +77,10 @@ def rejection(message: Message, settings: Settings | None = None) -> bytes:
     return written(ADVICE, {"SctiesSttlmTxStsAdvc": advice}, settings or Settings())
 
 
-def cancellation_advice(
-    message: Message, envelope: Envelope, found: InstructionStatement | None, settings: Settings
-) -> bytes:
+def cancellation_advice(message: Message, envelope: Envelope, trade: FirmTrade | None, settings: Settings) -> bytes:
     """Return the sese.027 for a cancellation request.
 
-    ``found`` is its instruction, if the request reached the ledger.
+    ``trade`` is given only if the ledger has executed the request. One that is on its way would look withdrawn.
     """
     advice: _Content = {"CxlReqRef": envelope.reference or _NO_REFERENCE}
     with suppress(Rejected):  # An invalid request is answered without its references.
@@ -99,149 +93,161 @@ def cancellation_advice(
                 "Pmt": "FREE" if request.is_free else "APMT",
             },
         }
-    if found is None:
+    if trade is None:
         status = "PdgCxl" if not message.code else "Dnd" if message.code in _DENIALS else "Rjctd"
         code, words = message.code if message.code in (*_DENIALS, *_REQUEST_FAULTS) else "OTHR", message.reason
-    elif words := replacement_of(found):
-        status, code = "Dnd", "OTHR"
-    elif (found.line.processing, found.line.code) == ("cancelled", "CANI"):
-        status, code, words = "Canc", "CANI", ""
-    elif code := denial_of(found):
-        status, words = "Dnd", ""
+    elif is_cancelled_on_request(trade, message.instruction):
+        status, code, words = "Canc", "CANI", "" if trade.is_open else trade.why
+    elif denial := find_denial(trade, message.instruction):
+        status, (code, words) = "Dnd", denial
+    elif is_request_gone(trade, message.instruction):
+        status, code, words = "Dnd", "OTHR", "the request was refused or withdrawn, and the trade stands"
     else:
         status, code, words = "PdgCxl", "CONF", "the counterparty has not asked to cancel"
     advice[f"PrcgSts/{status}"] = _reason(code, words)
     return written(CANCELLATION_ADVICE, {"SctiesTxCxlReqStsAdvc": advice}, settings)
 
 
-def status_advice(found: InstructionReasons, to: Recipient, *, is_overdue: bool | None = None) -> bytes:
-    """Return a status advice (sese.024): an instruction's three statuses, with the reason from the recipient's side.
+def status_advice(trade: FirmTrade, to: Recipient, *, is_overdue: bool) -> bytes:
+    """Return a status advice (sese.024): a trade's three statuses, with the reason from the recipient's side.
 
-    ``is_overdue`` means that the cut-off of its settlement date has passed, so it is failing. None uses the ledger's
-    status.
+    ``is_overdue`` means that the cut-off of its settlement date has passed, so it is failing. The details have the
+    amounts that the status concerns: the open ones, the cancelled ones, or all if the trade has settled.
     """
-    line = found.told.line
-    code = next((each.code for each in found.sides if each.account == to.account), line.code)
 
-    def because(status: str) -> _Content:
-        # The schema has CYCL for fails only, and FUTU for pending instructions only.
-        values = {("Pdg", "CYCL"): "FUTU", ("Flng", "FUTU"): "CYCL"}.get((status, code), code)
-        return {status: _reason(values if values in _REASONS[status] else "OTHR", found.why) if code else _NO_REASON}
+    def concerned(line: TradeLine) -> int:
+        if trade.is_open:
+            return line.open
+        return line.agreed - (line.settled or 0) if trade.status == "partly_cancelled" else line.agreed
 
-    advice: _Content = {"TxId": {**references(found.told, to), "CmonId": line.reference}}
-    if line.processing == "pending":
-        advice["PrcgSts/PdgPrcg"] = _reason("OTHR", "not all of its legs are there")
-    elif line.processing != "accepted":
-        advice["PrcgSts"] = because("Canc" if line.processing == "cancelled" else "Rjctd")
-    else:
-        if code != "CANI":
-            advice["PrcgSts/AckdAccptd"] = _NO_REASON
-        elif any(each.account == to.account and not each.wants_to_cancel for each in found.told.participants):
-            advice["PrcgSts/CxlReqd/AddtlRsnInf"] = found.why[:210]  # PdgCxl is for the recipient's own request.
-        else:
-            advice["PrcgSts/PdgCxl"] = _reason("CONF", found.why)
-        advice["MtchgSts"] = {"Mtchd": {}} if line.matching == "matched" else because("Umtchd")
-        if line.settlement == "settled":  # The standard has no code for it: sese.025 says it.
-            advice["SttlmSts/Prtry/PrtrySts"] = {"Id": "SETT", "Issr": _ISSUER}
-        elif line.matching == "matched":
-            is_failing = line.settlement == "failing" if is_overdue is None else is_overdue
-            advice["SttlmSts"] = because("Flng" if is_failing else "Pdg")
+    advice = {"TxId": {**references(trade, to), "CmonId": trade.common_reference}, **_statuses(trade, is_overdue)}
     with suppress(InvalidInput):  # The details are optional, and cannot express every instruction.
-        trade = _Trade.of(found.told, to)
+        delivery = _require_delivery(trade, trade.deliveries, trade.account, to)
+        payment = trade.amount
         details = {
-            **owner_and_account(to.account, to),
-            "FinInstrmId/ISIN": _instrument(trade.delivery.asset),
-            "SttlmQty/Qty": trade.quantity,
-            "SttlmAmt": trade.amount,
-            "SttlmDt/Dt/Dt": day_text(line.settle_day),
-            "TradDt/Dt/Dt": day_text(found.told.trade_day),
-            **trade.movement,
-            "SttlmParams/SctiesTxTp": trade.transaction_type,
-            "RcvgSttlmPties": side(trade.delivery.taker, trade.delivery.asset, to),
-            "DlvrgSttlmPties": side(trade.delivery.giver, trade.delivery.asset, to),
+            **owner_and_account(trade.account, to),
+            "FinInstrmId/ISIN": _instrument(delivery.asset),
+            "SttlmQty/Qty": _stated_quantity(delivery, concerned(delivery), to),
+            "SttlmAmt": payment
+            and _amount(payment, concerned(payment), is_debit(delivery, payment, trade.account, to)),
+            "SttlmDt/Dt/Dt": day_text(trade.settle_day),
+            "TradDt/Dt/Dt": day_text(trade.trade_day),
+            **_movement(trade),
+            "SttlmParams/SctiesTxTp": _transaction_type(to),
+            "RcvgSttlmPties": side(delivery.taker, delivery.asset, to),
+            "DlvrgSttlmPties": side(delivery.giver, delivery.asset, to),
         }
         return written(ADVICE, {"SctiesSttlmTxStsAdvc": {**advice, "TxDtls": details}}, to.settings)
     return written(ADVICE, {"SctiesSttlmTxStsAdvc": advice}, to.settings)
 
 
-@dataclass(frozen=True, slots=True)
-class _Trade:
-    """One delivery with at most one payment, as the recipient's message describes it."""
+def _statuses(trade: FirmTrade, is_overdue: bool) -> _Content:
+    """Return the processing, matching and settlement status of a sese.024."""
 
-    delivery: LegLine
-    movement: _Content
-    quantity: _Content
-    amount: _Content | None
-    transaction_type: _Content
+    def because(status: str) -> _Content:
+        # The schema has CYCL for fails only, and FUTU for pending instructions only.
+        code = {("Pdg", "CYCL"): "FUTU", ("Flng", "FUTU"): "CYCL"}.get((status, trade.reason), trade.reason)
+        return {status: _reason(code if code in _REASONS[status] else "OTHR", trade.why) if code else _NO_REASON}
 
-    @classmethod
-    def of(cls, response: InstructionStatement, to: Recipient) -> _Trade:
-        """Extract the trade. Raises InvalidInput for other instructions, or a recipient that is neither side."""
-        deliveries = [leg for leg in response.legs if is_security(leg.asset)]
-        payments = [leg for leg in response.legs if leg not in deliveries]
-        if len(deliveries) != 1 or len(payments) > 1:
-            why = (
-                f"it can confirm one delivery with at most one payment, but there are {len(deliveries)} deliveries and "
-                f"{len(payments)} payments"
-            )
-            hint = "'p2pledger instruction show' lists all legs"
-            raise InvalidInput(
-                f"{CONFIRMATION} cannot express this instruction", why=why, hint=hint, code="not_expressible"
-            )
-        [leg], request = deliveries, to.request
-        if to.account not in (leg.giver, leg.taker):
-            hint = f"Name the side: --for {_name(leg.giver, to)} or --for {_name(leg.taker, to)}"
-            raise InvalidInput(f"{_name(to.account, to)} neither delivers nor receives here", hint=hint, code="usage")
-        delivers, amount = to.account == leg.giver, None
-        for payment in payments:
-            # Money goes against the securities, unless a side is seen to do otherwise.
-            goes_along = payment.giver == leg.giver or payment.taker == leg.taker
-            pays = request.pays if request else delivers == goes_along
-            amount = {
-                "Amt": {"@Ccy": _instrument(payment.asset), "#": amount_of(payment.amount, payment.decimals)},
-                "CdtDbtInd": "DBIT" if pays else "CRDT",
-            }
-        face_values = {} if request and not request.is_face_amount else to.settings.face_values
-        return cls(
-            leg,
-            {"SctiesMvmntTp": "DELI" if delivers else "RECE", "Pmt": "APMT" if payments else "FREE"},
-            _quantity(leg.asset, leg.amount, leg.decimals, face_values),
-            amount,
-            request.type_element if request else {"Cd": "TRAD"},
-        )
+    if trade.status == "rejected":
+        return {"PrcgSts": because("Rjctd")}
+    if trade.status in ("cancelled", "partly_cancelled"):
+        return {"PrcgSts": because("Canc")}
+    if not trade.has_all_legs:
+        return {"PrcgSts/PdgPrcg": _reason("OTHR", "not all of its legs are there")}
+    statuses: _Content = {}
+    if trade.cancellation == "ours":
+        statuses["PrcgSts/PdgCxl"] = _reason("CONF", trade.why)
+    elif trade.cancellation == "theirs":
+        statuses["PrcgSts/CxlReqd/AddtlRsnInf"] = trade.why[:210] or "another participant asked for its cancellation"
+    else:
+        statuses["PrcgSts/AckdAccptd"] = _NO_REASON
+    if trade.status == "unmatched":
+        return {**statuses, "MtchgSts": because("Umtchd")}
+    statuses["MtchgSts"] = {"Mtchd": {}}
+    if trade.status == "settled":  # The standard has no code for it: sese.025 says it.
+        statuses["SttlmSts/Prtry/PrtrySts"] = {"Id": "SETT", "Issr": _ISSUER}
+    elif trade.is_open:
+        statuses["SttlmSts"] = because("Flng" if is_overdue else "Pdg")
+    return statuses
 
 
-def confirmation(
-    response: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = ""
-) -> bytes:
-    """Return a confirmation (sese.025) of the instruction ``response``.
+def confirmation(trade: FirmTrade, piece: TradePiece, to: Recipient, partial: str = "") -> bytes:
+    """Return the confirmation (sese.025) of a settled piece of a trade.
 
-    ``settled`` is the instruction whose legs moved: ``response`` itself, its match or its part. ``partial`` is PAIN for
-    a part, and PARC for the rest after parts. Raises InvalidInput ``not_settled``, or ``not_expressible`` unless the
-    instruction is one delivery with at most one payment.
+    ``partial`` is PARC for the piece that completes the trade, and PAIN for another one. Raises InvalidInput
+    ``not_expressible`` unless the trade is one delivery, with a price in at most one currency.
     """
-    if settled.line.settlement != "settled":
-        hint = "'p2pledger message out status' shows its status"
-        raise InvalidInput("the instruction has not settled", hint=hint, code="not_settled")
-    trade = _Trade.of(settled, to)
-    leg = trade.delivery
-    final_ms = next(moment.time_ms for moment in settled.moments if moment.name == "final")
+    delivery = _require_delivery(trade, piece.deliveries, piece.account, to)
+    payment = price_of(trade, piece)
     content = {
-        "TxIdDtls": {**references(response, to), **trade.movement, "CmonId": response.line.reference},
+        "TxIdDtls": {**references(trade, to), **_movement(trade), "CmonId": trade.common_reference},
         "AddtlParams/PrtlSttlm": partial,
         "TradDtls": {
-            "TradDt/Dt/Dt": day_text(response.trade_day),
-            "SttlmDt/Dt/Dt": day_text(response.line.settle_day),
-            "FctvSttlmDt/Dt/DtTm": time_text(final_ms),
+            "TradDt/Dt/Dt": day_text(trade.trade_day),
+            "SttlmDt/Dt/Dt": day_text(trade.settle_day),
+            "FctvSttlmDt/Dt/DtTm": time_text(piece.final_ms),
         },
-        "FinInstrmId/ISIN": _instrument(leg.asset),
-        "QtyAndAcctDtls": {"SttldQty/Qty": trade.quantity, **owner_and_account(to.account, to)},
-        "SttlmParams/SctiesTxTp": trade.transaction_type,
-        "DlvrgSttlmPties": side(leg.giver, leg.asset, to),
-        "RcvgSttlmPties": side(leg.taker, leg.asset, to),
-        "SttldAmt": trade.amount,
+        "FinInstrmId/ISIN": _instrument(delivery.asset),
+        "QtyAndAcctDtls": {
+            "SttldQty/Qty": _stated_quantity(delivery, delivery.agreed, to),
+            **owner_and_account(piece.account, to),
+        },
+        "SttlmParams/SctiesTxTp": _transaction_type(to),
+        "DlvrgSttlmPties": side(delivery.giver, delivery.asset, to),
+        "RcvgSttlmPties": side(delivery.taker, delivery.asset, to),
+        "SttldAmt": payment and _amount(payment, payment.agreed, is_debit(delivery, payment, piece.account, to)),
     }
     return written(CONFIRMATION, {"SctiesSttlmTxConf": content}, to.settings)
+
+
+def price_of(trade: FirmTrade, piece: TradePiece) -> TradeLine | None:
+    """Return the amount of a piece. A novation puts a paying agent's payment into a piece of its own."""
+    if piece.price or not (piece.quantity and trade.quantity and piece.quantity.agreed == trade.quantity.agreed):
+        return piece.amount
+    return trade.amount
+
+
+def is_debit(delivery: TradeLine, payment: TradeLine, account: bytes, to: Recipient) -> bool:
+    """Return whether an account's side pays. Money goes against the securities, unless it is seen to do otherwise."""
+    goes_along = payment.giver == delivery.giver or payment.taker == delivery.taker
+    return to.request.pays if to.request else (account == delivery.giver) == goes_along
+
+
+def _require_delivery(trade: FirmTrade, deliveries: Sequence[TradeLine], account: bytes, to: Recipient) -> TradeLine:
+    """Return the only delivery. Raises InvalidInput for other trades, or for an account that is neither side."""
+    if len(deliveries) != 1 or not is_security(deliveries[0].asset) or (trade.price and trade.amount is None):
+        why = "it can confirm one delivery of a security with an ISIN, and a price in one currency"
+        hint = "'p2pledger instruction show' lists all legs"
+        raise InvalidInput(
+            f"{CONFIRMATION} cannot express this instruction", why=why, hint=hint, code="not_expressible"
+        )
+    [line] = deliveries
+    if account not in (line.giver, line.taker):
+        hint = f"Name the side: --for {_name(line.giver, to)} or --for {_name(line.taker, to)}"
+        raise InvalidInput(f"{_name(account, to)} neither delivers nor receives here", hint=hint, code="usage")
+    return line
+
+
+def _movement(trade: FirmTrade) -> _Content:
+    return {"SctiesMvmntTp": "DELI" if trade.delivers else "RECE", "Pmt": "APMT" if trade.price else "FREE"}
+
+
+def _transaction_type(to: Recipient) -> _Content:
+    return to.request.type_element if to.request else {"Cd": "TRAD"}
+
+
+def _stated_quantity(delivery: TradeLine, units: int, to: Recipient) -> _Content:
+    """Return a quantity in the notation of the recipient's own message."""
+    face_values = {} if to.request and not to.request.is_face_amount else to.settings.face_values
+    return _quantity(delivery.asset, units, delivery.decimals, face_values)
+
+
+def _amount(payment: TradeLine, units: int, pays: bool) -> _Content:
+    return {
+        "Amt": {"@Ccy": _instrument(payment.asset), "#": amount_of(units, payment.decimals)},
+        "CdtDbtInd": "DBIT" if pays else "CRDT",
+    }
 
 
 def statement_of_holdings(positions: Positions, height: int, time_ms: int, to: Recipient) -> bytes:

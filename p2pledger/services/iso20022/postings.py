@@ -8,22 +8,21 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
-from functools import reduce
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.features.events import Changed, Event, Moved, events_of
-from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, BlockRange, account_statement, fetch_entries
-from p2pledger.client.api.reading.index import Earlier, open_historical
+from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, account_statement, fetch_entries
+from p2pledger.client.api.reading.firm_trades import fetch_whole_trade, find_piece
+from p2pledger.client.api.reading.index import open_historical
+from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.responses.views import InstructionStatement, LegLine
+from p2pledger.primitives.responses.firm_trade import FirmTrade, TradeLine, TradePiece
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.display import escape_invisible
@@ -32,7 +31,15 @@ from p2pledger.services.face_values import face_value_of
 from p2pledger.services.iso20022.answering import Answers
 from p2pledger.services.iso20022.entering import is_security
 from p2pledger.services.iso20022.grammar import AMOUNT
-from p2pledger.services.iso20022.outgoing import Recipient, owner_and_account, references, side, written
+from p2pledger.services.iso20022.outgoing import (
+    Recipient,
+    is_debit,
+    owner_and_account,
+    price_of,
+    references,
+    side,
+    written,
+)
 from p2pledger.services.iso20022.versions import POSTINGS
 
 MAX_POSTINGS: Final = 10_000
@@ -69,8 +76,8 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
     postings, reached, count = defaultdict[tuple[bytes, str], list[_Content]](list), opening.copy(), 0
     height = max((span.closing.height for span in spans), default=0)
     async with open_historical(client, height) as past:
-        wholes = _Wholes(past, assets, {})
         for account in dict.fromkeys(account for account, _ in opening):
+            trades = _Trades(answers.client, account)
             async for block in fetch_entries(past, account, b"", spans):
                 events = events_of(account, block, 0, bytes.hex, assets.__getitem__)
                 writer = None
@@ -83,8 +90,8 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
                     if (count := count + 1) > MAX_POSTINGS:
                         what = f"the period has more than {MAX_POSTINGS:,} postings"
                         raise InvalidInput(what, hint="Choose a shorter one", code="not_expressible")
-                    writer = writer or await _Block.of(answers, wholes, account, events)
-                    postings[account, moved.asset].append(await writer.posting(moved))
+                    writer = writer or await _Block.of(answers, trades, events)
+                    postings[account, moved.asset].append(writer.posting(moved))
                     reached[account, moved.asset] = EXACT.add(reached[account, moved.asset], moved.change)
     if reached != closing:
         raise P2PLedgerError("the postings do not add up to the closing balances", hint="See 'p2pledger statement'")
@@ -131,98 +138,97 @@ def _quantity(asset: str, units: Decimal, to: Recipient) -> _Content:
     return {"FaceAmt": EXACT.multiply(units, face)} if face else {"Unit": units}
 
 
-def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
-    return leg.giver.hex(), leg.taker.hex(), asset_text(leg.asset), amount_of(leg.amount, leg.decimals)
+def _terms(line: TradeLine) -> tuple[str, str, str, Decimal]:
+    return line.giver.hex(), line.taker.hex(), asset_text(line.asset), amount_of(line.agreed, line.decimals)
+
+
+class _Settlement(NamedTuple):
+    """A piece of a trade, in the transaction that settled it."""
+
+    transaction: bytes | None
+    trade: FirmTrade
+    piece: TradePiece
+
+    @property
+    def identifiers(self) -> list[str]:
+        return [each.hex() for each in (self.piece.id, self.trade.side, self.trade.pair) if each]
 
 
 @dataclass(frozen=True, slots=True)
-class _Wholes:
-    """Finds the instruction from which a part or an allocation was split.
+class _Trades:
+    """An account's trades, by the identifiers of their pieces. A trade of many pieces is read once."""
 
-    A part or allocation has the same entry block as the original, and its id derives from the original's id and a
-    number. So the instructions entered in that block are tried.
-    """
+    client: Queries
+    account: bytes
+    known: dict[bytes, tuple[FirmTrade, TradePiece]] = field(default_factory=dict)
 
-    past: Earlier
-    assets: dict[bytes, tuple[str, int]]
-    entered: dict[tuple[bytes, int], set[bytes]]
-
-    async def of(self, account: bytes, piece: InstructionStatement) -> bytes:
-        """Return the instruction from which this one was split.
-
-        If it was not split, or its entry block is pruned, return the instruction itself.
-        """
-        suffix = re.search(r"(/[0-9]{1,9})+\Z", piece.line.reference)
-        numbers = [int(each) for each in suffix[0].split("/")[1:]] if suffix else []
-        height = next(each.height for each in piece.moments if each.name == "entry")
-        for whole in await self._entered_at(account, height) if numbers else ():
-            # The first numbers may belong to the instruction's own reference.
-            if any(reduce(part_id, numbers[at:], whole) == piece.line.id for at in range(len(numbers))):
-                return whole
-        return piece.line.id
-
-    async def _entered_at(self, account: bytes, height: int) -> set[bytes]:
-        if (account, height) not in self.entered:
-            found = self.entered[account, height] = set()
-            with suppress(RequestFailed):
-                span = BlockRange(
-                    await self.past.resolve_moment(height - 1), await self.past.resolve_moment(height), ()
-                )
-                async for block in fetch_entries(self.past, account, b"", [span]):
-                    events = events_of(account, block, 0, bytes.hex, self.assets.__getitem__)
-                    found.update(each.identifier for each in events if isinstance(each, Changed) and not each.before)
-        return self.entered[account, height]
+    async def find(self, instruction: bytes) -> tuple[FirmTrade, TradePiece] | None:
+        """Return the trade and the piece that an instruction's settlement has moved."""
+        if instruction in self.known:
+            return self.known[instruction]
+        try:
+            trade = await fetch_whole_trade(self.client, instruction, self.account)
+        except RequestFailed as error:
+            if error.code != "not_a_participant":
+                raise
+            return None
+        for piece in trade.pieces:
+            self.known[piece.id] = trade, piece
+        if (whole := find_piece(trade, instruction)) is None:
+            return None
+        if whole.id == trade.trade:
+            self.known.update(dict.fromkeys(filter(None, (trade.side, trade.pair)), (trade, whole)))
+        return trade, whole
 
 
 @dataclass(frozen=True, slots=True)
 class _Block:
     """An account's events in one block, grouped for building postings.
 
-    A movement does not always name its instruction, so ``settled`` finds it by the terms of a leg. Each leg explains
-    one movement. ``moves`` has the movements that change a holding, grouped by trade or other business event.
+    A movement does not always name its instruction, so ``settled`` finds it by the terms of a delivery. Each delivery
+    explains one movement. ``moves`` has the movements that change a holding, grouped by trade or other business event.
     """
 
     answers: Answers
-    wholes: _Wholes
     account: bytes
-    settled: dict[tuple[str, str, str, Decimal], list[tuple[bytes | None, InstructionStatement]]]
+    settled: dict[tuple[str, str, str, Decimal], list[_Settlement]]
     moves: dict[_Business, list[Moved]]
 
     @classmethod
-    async def of(cls, answers: Answers, wholes: _Wholes, account: bytes, events: Sequence[Event]) -> _Block:
-        block, seen = cls(answers, wholes, account, defaultdict(list), defaultdict(list)), set[bytes]()
+    async def of(cls, answers: Answers, trades: _Trades, events: Sequence[Event]) -> _Block:
+        block, seen = cls(answers, trades.account, defaultdict(list), defaultdict(list)), set[bytes]()
         for event in events:
             if isinstance(event, Moved) and event.change:
                 block.moves[_business(event)].append(event)
-            elif isinstance(event, Changed) and event.what == "instruction" and event.identifier not in seen:
-                if event.after.startswith("settled") and not event.before.startswith("settled"):
-                    response = await answers.principal((await answers.client.instruction(event.identifier)).statement)
-                    if response.line.id in seen:  # The event was that of a linked side.
-                        continue
-                    seen.update((response.line.id, response.pair))
-                    for leg in response.legs:
-                        block.settled[_terms(leg)].append((event.transaction, response))
+            elif isinstance(event, Changed) and event.what == "instruction":
+                has_settled = event.after.startswith("settled") and not event.before.startswith("settled")
+                if not has_settled or (found := await trades.find(event.identifier)) is None:
+                    continue
+                trade, piece = found
+                if piece.id not in seen and piece.final_height == event.height:  # Each side has an event of its own.
+                    seen.add(piece.id)
+                    for line in piece.deliveries:
+                        block.settled[_terms(line)].append(_Settlement(event.transaction, trade, piece))
         return block
 
-    async def posting(self, moved: Moved) -> _Content:
+    def posting(self, moved: Moved) -> _Content:
         to = Recipient(self.account, self.answers.names, self.answers.settings)
-        asset, reported = asset_id(moved.asset), self._instruction_of(moved)
+        asset, settlement = asset_id(moved.asset), self._settlement_of(moved)
         posting: _Content = {
             "AcctOwnrTxId": moved.own_reference[:35].strip() or "NONREF",
             "AcctSvcrTxId": f"{moved.height}-{moved.cursor.rpartition('-')[2]}",
         }
-        if reported is None:
-            payments = list(self._payments_beside(moved))
+        if settlement is None:
+            trade, payments = None, list(self._payments_beside(moved))
             posting["TradId"] = _trade_of(moved) or None
         else:
-            own, to = await self.answers.own_side(reported.line.id, "", self.account)
-            if (whole := await self.wholes.of(self.account, own.told)) != own.told.line.id:
-                own, to = await self.answers.own_side(whole, "", self.account)
-            posting |= {**references(own.told, to), "CmonId": own.told.line.reference}
-            payments = list(self._payments_of(reported, moved, to))
+            trade = settlement.trade
+            to = self.answers.recipient(trade)
+            posting |= {**references(trade, to), "CmonId": trade.common_reference}
+            payments = [_price(trade, settlement.piece, to)] if trade.price else []
         cause = moved.business_cause or moved.operation or moved.cause
         activity, kind = "SETT", "SctiesTxTp"
-        code = to.request.type_element if to.request else {"Cd": "TRAD" if reported else _type_of(moved)}
+        code = to.request.type_element if to.request else {"Cd": "TRAD" if trade else _type_of(moved)}
         if event := _event_of(moved):
             activity, kind, code = "CORP", "CorpActnEvtTp", {"Cd": event}
         posting["TxDtls"] = {
@@ -232,35 +238,27 @@ class _Block:
             "Pmt": "APMT" if payments else "FREE",
             "PstngQty/Qty": _quantity(moved.asset, moved.amount, to),
             "PstngAmt": payments[0] if len(payments) == 1 else None,
-            "TradDt/Dt/Dt": reported and day_text(reported.trade_day),
+            "TradDt/Dt/Dt": trade and day_text(trade.trade_day),
             "FctvSttlmDt/DtTm": time_text(moved.time_ms),
-            "SttlmDt/Dt/Dt": reported and day_text(reported.line.settle_day),
+            "SttlmDt/Dt/Dt": trade and day_text(trade.settle_day),
             "DlvrgSttlmPties": side(bytes.fromhex(moved.source), asset, to) if moved.source else None,
             "RcvgSttlmPties": side(bytes.fromhex(moved.target), asset, to) if moved.target else None,
             "TxAddtlDtls": ": ".join(filter(None, (cause.replace("_", " "), escape_invisible(moved.cause_detail)))),
         }
         return posting
 
-    def _instruction_of(self, moved: Moved) -> InstructionStatement | None:
+    def _settlement_of(self, moved: Moved) -> _Settlement | None:
         if moved.business_cause == _NET:  # A net may happen to equal one of its trades.
             return None
         candidates = self.settled.get((moved.source, moved.target, moved.asset, moved.amount), [])
-        fitting = [each for each in candidates if each[0] == moved.transaction and moved.operation != "transfer"]
+        fitting = [x for x in candidates if x.transaction == moved.transaction and moved.operation != "transfer"]
         if moved.cause_id:
-            fitting = [each for each in fitting if moved.cause_id in (each[1].line.id.hex(), each[1].pair.hex())]
+            fitting = [each for each in fitting if moved.cause_id in each.identifiers]
         if not fitting:
             return None
-        found = next((each for each in fitting if each[1].line.id.hex() == moved.reference), fitting[0])
+        found = next((each for each in fitting if each.piece.id.hex() == moved.reference), fitting[0])
         candidates.remove(found)
-        return found[1]
-
-    def _payments_of(self, response: InstructionStatement, moved: Moved, to: Recipient) -> Iterator[_Content | None]:
-        """Yield the payment amounts of an instruction. An amount is None if it pays for several deliveries."""
-        payments = [leg for leg in response.legs if not is_security(leg.asset)]
-        for leg in payments:
-            goes_along = moved.source == leg.giver.hex() or moved.target == leg.taker.hex()
-            pays = to.request.pays if to.request else (moved.change < 0) == goes_along
-            yield _amount(*_terms(leg)[2:], pays=pays) if len(response.legs) == len(payments) + 1 else None
+        return found
 
     def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
         """Yield the cash amounts that moved against a delivery in the same business event.
@@ -279,6 +277,13 @@ class _Block:
                 sums[each.asset] = EXACT.add(sums[each.asset], each.amount)
         for asset, amount in sums.items():
             yield _amount(asset, amount, pays=moved.change > 0) if len(self.moves[key]) == len(money) + 1 else None
+
+
+def _price(trade: FirmTrade, piece: TradePiece, to: Recipient) -> _Content | None:
+    """Return the amount of a piece's posting; None if it pays for several deliveries, or is in several currencies."""
+    if len(piece.deliveries) != 1 or (payment := price_of(trade, piece)) is None:
+        return None
+    return _amount(*_terms(payment)[2:], pays=is_debit(piece.deliveries[0], payment, piece.account, to))
 
 
 def _trade_of(moved: Moved) -> str:

@@ -51,9 +51,11 @@ class Office(Market):
         assert done.code == 0, done.talk
         return validated(done.data.encode())
 
-    def cancel(self, tx_id: str, account: str, *options: str, movement: str = "DELI") -> dict[str, Any]:
+    def cancel(
+        self, tx_id: str, account: str, *options: str, movement: str = "DELI", ledger_id: str = ""
+    ) -> dict[str, Any]:
         target = {"TxId": tx_id, "SctiesMvmntTp": movement, "Pmt": "APMT"}
-        content = {"AcctOwnrTxId/SctiesSttlmTxId": target, "SfkpgAcct/Id": account}
+        content = {"AcctOwnrTxId/SctiesSttlmTxId": target, "MktInfrstrctrTxId": ledger_id, "SfkpgAcct/Id": account}
         (path := self.directory / "cancel.xml").write_bytes(write(CANCELLATION, {"SctiesTxCxlReq": content}))
         validated(path.read_bytes())
         return self.send(path, *options)

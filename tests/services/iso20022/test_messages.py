@@ -8,6 +8,7 @@ from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
 from decimal import Decimal
+from itertools import product
 from pathlib import Path
 
 import msgpack
@@ -150,13 +151,14 @@ def test_holds_and_every_reason_in_every_status_are_valid(office: Office, cluste
     held = office.enter("T7", "<SctiesTxTp>", "<HldInd><Ind>true</Ind></HldInd><SctiesTxTp>", delivers=False)
     assert [code(office.out("status", each).SttlmSts.Pdg) for each in ("T7-B", "T7-S")] == ["PREA", "PRCY"]
     ledger = cluster.ledger("broker-1")
-    found = ledger.portal.call(ledger.inner.client.instruction_reasons, bytes.fromhex(held)).statement
-    ends = [{"processing": each} for each in ("pending", "rejected", "cancelled")]
-    for status in ({}, {"matching": "unmatched"}, {"settlement": "failing"}, *ends):
-        for reason in ("", *MEANINGS):
-            told = replace(found.told, line=replace(found.told.line, code=reason, reference="<&\x01", **status))
-            data = status_advice(replace(found, told=told, why="长" * 300), Recipient(b"", ledger.names(), Settings()))
-            validated(data)
+    found = ledger.client.firm_trade(bytes.fromhex(held)).statement
+    statuses = "unmatched", "rejected", "pending", "failing", "partly_settled", "partly_cancelled", "cancelled"
+    variants = [{"status": each} for each in (*statuses, "finished_unknown")]
+    variants += [{"has_all_legs": False}, {"cancellation": "ours"}, {"cancellation": "theirs"}]
+    for variant, reason in product(variants, ("", *MEANINGS)):
+        trade = replace(found, reason=reason, why="长" * 300, common_reference="<&\x01", **variant)
+        to = Recipient(trade.account, ledger.names(), Settings())
+        validated(status_advice(trade, to, is_overdue=trade.status == "failing"))
 
 
 def test_a_confirmation_has_the_amount_that_settled(office: Office, cluster: Cluster) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from p2pledger import accept_risk
 from p2pledger.client.access.consortium import Consortium
+from p2pledger.market.features.settlement.views import firm_trade
 from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
@@ -66,13 +67,31 @@ def test_parts_and_allocations_keep_the_references_of_their_message(office: Offi
     assert office.answer_to(asked) == ("Dnd", "OTHR")
     assert "replaced by its allocations" in office.cancel("A/7-B", "broker-2", movement="RECE")["reason"]
     do.settle(by="broker-1", instruction="A/7/3").check()
+    advice = office.out("status", "A/7-S")
+    assert (code(advice.SttlmSts.Pdg), advice.TxDtls.SttlmQty.Qty.Unit) == ("FUTU", 30)
+    assert office.out("confirmation", "A/7/3", "--for", "broker-1").QtyAndAcctDtls.SttldQty.Qty.Unit == 10
+    assert "has not settled in full" in office.run("message", "out", "confirmation", "A/7-S").talk
+    assert "has no part 3" in office.run("message", "out", "confirmation", "A/7-S", "--part", 3).talk
     do.settle(by="broker-1", instruction="A/7/2").check()
-    told = [office.out("confirmation", "A/7-S", *options) for options in (("--part", 3), ("--part", 2), ())]
+    advice = office.out("status", "A/7-S")
+    assert (advice.SttlmSts.Prtry.PrtrySts.Id, advice.TxDtls.SttlmQty.Qty.Unit) == ("SETT", 50)
+    assert office.answer_to(asked) == ("Dnd", "DSET")
+    told = [office.out("confirmation", "A/7-S", *options) for options in (("--part", 2), ("--part", 3), ())]
     marks = [(each.AddtlParams.PrtlSttlm.text, each.QtyAndAcctDtls.SttldQty.Qty.Unit) for each in told]
     assert marks == [("PAIN", 10), ("PARC", 30), ("PARC", 30)]
     for who, tx_id, sign in (("broker-1", "A/7-S", -1), ("broker-2", "A/7-B", 1)):
         pieces = (10, "1002.50"), (10, "1002.50"), (30, "3007.50")
         assert postings(office, who) == [(tx_id, "SECL", sign * units, amount) for units, amount in pieces]
+
+
+@pytest.mark.slow
+def test_a_trade_is_confirmed_from_several_pages_of_parts(office: Office, cluster: Cluster, monkeypatch) -> None:
+    monkeypatch.setattr(firm_trade, "PIECES_PAGE", 2)
+    enter_both(office, "PAGES", 7, 8, *IN_PARTS)
+    for units in (1, 2, 3, 4):
+        cluster.ledger().market.settle_part(by="broker-7", instruction="PAGES", asset=BOND, quantity=units).check()
+    told = [office.out("confirmation", "PAGES-B", "--part", number) for number in (1, 2, 3, 4)]
+    assert [each.QtyAndAcctDtls.SttldQty.Qty.Unit for each in told] == [1, 2, 3, 4]
 
 
 @pytest.mark.slow
