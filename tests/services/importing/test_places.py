@@ -121,7 +121,7 @@ def test_only_an_explicit_venue_turns_a_row_of_both_sides_into_a_side(market):
 
 
 @pytest.mark.slow
-def test_a_row_of_both_sides_does_not_repeat_an_allocation_of_the_firms_own_block(market):
+def test_a_row_that_equals_an_allocation_of_the_firms_own_block_is_another_trade(market):
     for party in (SELLER, BUYER):
         market.load(party, "block,4,40").check()
     ledger = market.cluster.ledger()
@@ -129,7 +129,7 @@ def test_a_row_of_both_sides_does_not_repeat_an_allocation_of_the_firms_own_bloc
     shares = {"allocations": f"{BUYER},1; {BUYER},3", "agreed_by": SELLER}
     ledger.do("allocate_block", instruction=block.line.id.hex(), account=BUYER, asset=BOND, **shares).check()
     report = market.load(SELLER, "a,1,10", own_side=False)
-    assert (report.drafts, discrepancies(report)) == ({}, {"a": "conflicting"})
+    assert (len(report.drafts), discrepancies(report)) == (1, {})
     assert market.delivered() == 4
 
 
