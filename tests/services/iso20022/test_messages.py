@@ -228,6 +228,9 @@ def test_the_amount_is_the_price_even_if_an_agent_receives_it(office: Office, cl
         office.enter("AGENT", "<SttlmAmt>", f"{payee}<SttlmAmt>", delivers=delivers)
     ledger.market.settle(by="broker-1", instruction="AGENT").check()
     assert ledger.holdings("broker-3")[CASH] - before == Decimal("5012.50")
+    for tx_id, direction in ("AGENT-S", "CRDT"), ("AGENT-B", "DBIT"):
+        paid = office.out("confirmation", tx_id).SttldAmt
+        assert (paid.Amt, paid.CdtDbtInd) == (5012.5, direction)
 
 
 def test_messages_share_a_signature_and_keep_their_order(office: Office, cluster: Cluster, tmp_path: Path) -> None:
