@@ -209,7 +209,7 @@ def test_a_seizure_under_the_same_document_is_a_repeat():
 
 def test_a_fill_at_another_hidden_price_is_not_called_a_repeat(market):
     def legs(price):
-        payments = f"{BUYER},{VENUE},{CASH},{price + 1}", f"{VENUE},{SELLER},{CASH},{price}"
+        payments = f"{BUYER},{VENUE},{CASH},{price + 1},price", f"{VENUE},{SELLER},{CASH},{price},price"
         return [f"{SELLER},{BUYER},{BOND},1", *payments]
 
     market.enter(VENUE, "ORDER-7", legs=legs(100)).check()
@@ -221,7 +221,7 @@ def test_a_fill_at_another_hidden_price_is_not_called_a_repeat(market):
 
 def test_nor_is_it_in_the_same_bulk_call(market):
     def fill(price):
-        payments = f"{BUYER},{VENUE},{CASH},{price + 1}", f"{VENUE},{SELLER},{CASH},{price}"
+        payments = f"{BUYER},{VENUE},{CASH},{price + 1},price", f"{VENUE},{SELLER},{CASH},{price},price"
         return "instruct", market.fields(VENUE, "ORDER-8", legs=[f"{SELLER},{BUYER},{BOND},1", *payments])
 
     outcomes = market.ledger.each_of([fill(100), fill(101), fill(100), fill(101)])

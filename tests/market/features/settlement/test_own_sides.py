@@ -88,7 +88,7 @@ def test_a_side_that_follows_its_own_affirmation_cannot_be_affirmed():
 def test_a_correction_keeps_holds_and_drops_other_deliverers():
     world = founded()
     sale, purchase = enter(world, "alice", "A"), side("bob", "B")
-    purchase = replace(purchase, legs=(*purchase.legs, leg("carol", "alice", CASH, 1)), leg_count=3)
+    purchase = replace(purchase, legs=(*purchase.legs, leg("carol", "dave", CASH, 1)), leg_count=3)
     world.do([purchase, SetHold(purchase.id, account("bob"), True)], "bob")
     step = correction(purchase, sale)
     assert world.judged(replace(step, by=sale.by), "alice")[0] == "not_a_participant"

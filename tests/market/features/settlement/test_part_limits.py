@@ -17,7 +17,7 @@ from tests.market.features.settlement.denials import deny
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, DAVE, run
 from tests.market.features.settlement.further_accounts import further_account
 from tests.market.market_world import BOND, CASH, SHARE, founded, opened
-from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg, lock, matched, state
+from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg, lock, marked, matched, state
 
 DESK = opened("bob", "desk")
 """Another account of Bob's party."""
@@ -257,7 +257,7 @@ def test_a_block_is_allocated_until_its_first_attempt(ms, expected):
 
 @pytest.mark.parametrize("affirming", [(), ("bob",)], ids=["unmatched", "a deliverer has not affirmed"])
 def test_a_block_is_allocated_once_all_have_affirmed(affirming):
-    world, made = market(), instruct("alice", [*sale(), leg("carol", "alice", CASH, 100)], "bob")
+    world, made = market(), marked(instruct("alice", [*sale(), leg("carol", "alice", CASH, 100)], "bob"))
     allocation = AllocateBlock(made.id, BOB, SHARE, (Allocation(DESK, 100),), (ALICE, CAROL))
     assert verdict(world, made, *(affirm(made, name) for name in affirming), allocation) == "not_matched"
 

@@ -63,7 +63,7 @@ from tests.market.features.netting import house
 from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, founded, in_bulk
 from tests.market.small_market import altered
-from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg, lock, offer, salt, state
+from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg, lock, marked, offer, salt, state
 
 SPLIT = MANDATORY["split"]
 
@@ -177,7 +177,7 @@ def test_a_trade_from_before_the_record_date_is_refused_and_a_later_one_stays_in
 def test_an_affirmation_of_the_old_legs_is_refused():
     world = market()
     legs = [SALE[0], leg("dave", "alice", CASH, 3_000)]
-    entered = instruct("sse", legs, origin=Origin.VENUE, settle_day=DUE)
+    entered = marked(instruct("sse", legs, origin=Origin.VENUE, settle_day=DUE))
     world.do(entered, "sse")
     reorganise(world, SPLIT)
     world.refuse("bad_legs", affirm(entered, "dave"), "dave")
@@ -230,7 +230,7 @@ def test_penalties_count_the_units_and_prices_of_their_own_days():
 def test_no_operation_or_task_sees_a_mix(action):
     world = market(due_per_block=1)
     due_at_once, later = sold(world, settle_day=TODAY + 1), sold(world)
-    unaffirmed = instruct("sse", [SALE[0], leg("dave", "alice", CASH, 1)], origin=Origin.VENUE, settle_day=DUE)
+    unaffirmed = marked(instruct("sse", [SALE[0], leg("dave", "alice", CASH, 1)], origin=Origin.VENUE, settle_day=DUE))
     at_venue = instruct("sse", SALE, origin=Origin.VENUE, settle_day=DUE)
     limit = SetLimit(SSE, ALICE, LimitKind.VENUE, SHARE, 700)
     world.do([limit, unaffirmed, CommitUnits(ALICE, SSE, SHARE, 300), at_venue], "sse", "alice")
