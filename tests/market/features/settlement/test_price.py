@@ -13,6 +13,7 @@ from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import AddLegs, Cancel, LegLabel
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.matching import Affirmation
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
@@ -32,7 +33,7 @@ from tests.market.features.settlement.priced import (
     signer,
     status,
 )
-from tests.market.market_world import SHARE, in_bulk
+from tests.market.market_world import SHARE, account, in_bulk
 from tests.market.reading.queries import seen
 from tests.market.trading import salt, state
 
@@ -156,6 +157,18 @@ def test_a_marked_side_keeps_its_labels_while_it_is_placed_again():
     world.do(SetLimit(ACCOUNTS["b"], ACCOUNTS["a"], LimitKind.COUNTERPARTY, SHARE, 7), "b")
     world.pass_days(0.01)
     assert (status(world, sold), charge_numbers(world, sold), charge_numbers(world, bought)) == ("matched", [], [])
+
+
+def test_and_when_its_account_is_registered_to_its_firm():
+    world, sold = founded(), side("a", "b", "a>b 7 shares, b>a 600 price, b>agent 400 price")
+    desk, (delivery, payment, to_agent) = world.open("a", "desk"), sold.legs
+    sold = replace(sold, by=desk, legs=(replace(delivery, giver=desk), replace(payment, taker=desk), to_agent))
+    world.do(sold, "a", "desk")
+    entry = RegisterAccount(desk, ACCOUNTS["a"], account("csdc"), Tier.BROKER, AccountKind.OWN)
+    world.do(entry, "a", "desk", "csdc")
+    world.pass_days(0.001)
+    send(world, side("b", "a", "a>b 7 shares, b>a 600 price, b>agent 400 price"))
+    assert (status(world, sold), charge_numbers(world, sold)) == ("matched", [])
 
 
 def test_a_marked_charge_above_the_price_is_netted_like_any_other():
