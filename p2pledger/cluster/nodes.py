@@ -44,6 +44,7 @@ from p2pledger.engine.server.safety_stop import require_no_stop
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.key_rings import KeyRing
 from p2pledger.primitives.names import suggest_name
 
 HOST: Final = "127.0.0.1"
@@ -106,7 +107,8 @@ class Nodes:
         added = added_nodes(self.directory)
         if added != self.added:
             stored = Consortium.load(self.directory)
-            member_keys = {**self.consortium.member_keys, **stored.member_keys}
+            own = self.consortium.member_keys  # A ring has the same folder, and merging would read all of it.
+            member_keys = stored.member_keys if isinstance(own, KeyRing) else {**own, **stored.member_keys}
             self.consortium = replace(self.consortium, node_keys=stored.node_keys, member_keys=member_keys)
         keys = self.consortium.genesis_node_keys | {name: node.key for name, node in added.items()}
         self._by_name = {name: self._by_name.get(name) or self._new_node(name, key) for name, key in keys.items()}

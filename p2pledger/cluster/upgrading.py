@@ -48,6 +48,7 @@ from p2pledger.primitives.chain.activation import rules_message
 from p2pledger.primitives.chain.retired_rules import is_retired, upgrade_notice
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.key_rings import join_keypairs
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.governance import Propose
@@ -73,7 +74,7 @@ class Upgrade:
                 self._node_keys[seat.name] = load_node_key(remote.directory, seat)
             except BadConfiguration as error:  # The other keys may be enough.
                 report(f"warning: {error}")
-        keypairs = [*remote.consortium.member_keys.values(), *self._node_keys.values()]
+        keypairs = join_keypairs(remote.consortium.member_keys, self._node_keys.values())
         self._ledger = Ledger(client, keypairs, remote.ahead_ms)
 
     async def standing(self) -> RulesStanding:

@@ -16,6 +16,7 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.sending.deliveries import TransactionIntent
 from p2pledger.cluster.nodes import Nodes
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.key_rings import join_keypairs
 from p2pledger.primitives.market.changes import Change
 from p2pledger.primitives.market.governance import CastVote, Option, Propose, WithdrawProposal
 from p2pledger.primitives.reasons import Reason
@@ -146,6 +147,6 @@ async def open_voters(
         why, hint = describe_node_faults(nodes.states()), "Restart nodes or heal the network first"
         raise InvalidInput("no vote can be held without a quorum", why=why, hint=hint, code="no_quorum")
     async with connect(able[0]) as client:
-        keypairs = [*load_keys(nodes.directory).values(), *nodes.consortium.node_keys.values()]
+        keypairs = join_keypairs(load_keys(nodes.directory), nodes.consortium.node_keys.values())
         ledger = Ledger(client, keypairs, lambda: nodes.ahead_ms)
         yield ledger, Voters(ledger, able[0])

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
+from collections.abc import Collection, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from functools import cached_property
+from typing import Any
 
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import IndexedNames
@@ -24,20 +25,29 @@ class KeyRing(Mapping[str, Keypair], IndexedNames):
     def loaded_keypairs(self) -> list[Keypair]: ...
 
     def values(self) -> ValuesView[Keypair]:
-        return _Keypairs(self)
+        return _Keypairs(self, _ByPublicKey(self))
 
 
 class _Keypairs(ValuesView[Keypair]):
-    def __init__(self, ring: KeyRing) -> None:
-        super().__init__(ring)
-        self.ring = ring
+    """Keys that ``by_public_key`` does not read."""
+
+    def __init__(self, keys: Mapping[Any, Keypair], by_public: Mapping[bytes, Keypair]) -> None:
+        super().__init__(keys)
+        self.by_public = by_public
 
 
 def by_public_key(keypairs: Iterable[Keypair]) -> Mapping[bytes, Keypair]:
     """Return keys by their public keys. The values of a ``KeyRing`` are still read only when needed."""
     if isinstance(keypairs, _Keypairs):
-        return _ByPublicKey(keypairs.ring)
+        return keypairs.by_public
     return {each.public_key: each for each in keypairs}
+
+
+def join_keypairs(keys: Mapping[str, Keypair], further: Iterable[Keypair]) -> Collection[Keypair]:
+    """Return named keys and further ones, which take precedence. Those of a ``KeyRing`` are read only when needed."""
+    if isinstance(keys, KeyRing):
+        return RingBackedKeys({each.public_key: each for each in further}, _ByPublicKey(keys)).values()
+    return [*keys.values(), *further]
 
 
 def public_keys_by_name(keys: Mapping[str, Keypair]) -> Mapping[str, bytes]:
@@ -59,12 +69,15 @@ class _ByPublicKey(Mapping[bytes, Keypair]):
     def __len__(self) -> int:
         return len(set(self._ring.list_public_keys().values()))
 
+    def values(self) -> ValuesView[Keypair]:
+        return _Keypairs(self, self)
+
 
 class RingBackedKeys(Mapping[bytes, Keypair]):
     """The keys in ``loaded`` and those of a ring, by public key. A key that is used is added to ``loaded``."""
 
-    def __init__(self, loaded: dict[bytes, Keypair], ring: KeyRing) -> None:
-        self._loaded, self._ring = loaded, _ByPublicKey(ring)
+    def __init__(self, loaded: dict[bytes, Keypair], ring: Mapping[bytes, Keypair]) -> None:
+        self._loaded, self._ring = loaded, ring
 
     def __getitem__(self, public_key: bytes) -> Keypair:
         return self._loaded.get(public_key) or self._loaded.setdefault(public_key, self._ring[public_key])
@@ -74,6 +87,9 @@ class RingBackedKeys(Mapping[bytes, Keypair]):
 
     def __len__(self) -> int:
         return len({*self._loaded, *self._ring})
+
+    def values(self) -> ValuesView[Keypair]:
+        return _Keypairs(self, self)
 
 
 class _PublicKeys(Mapping[str, bytes], IndexedNames):

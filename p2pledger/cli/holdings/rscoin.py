@@ -56,7 +56,7 @@ def _as_party[T](who: str, asset: str, target: Target, work: Callable[[Party], A
         remote = RemoteNetwork(target.directory)
         async with remote.connect(remote.member_if_local(who), target.node) as client:
             keypairs = remote.consortium.member_keys.values()
-            return await work(await Party.of(Ledger(client, ()), who, asset, *keypairs))
+            return await work(await Party.among(Ledger(client, ()), who, asset, keypairs))
 
     return trio.run(run)
 

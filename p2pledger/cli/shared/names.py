@@ -78,12 +78,13 @@ def keys_beside_cards(policy: str) -> set[bytes]:
     from p2pledger.client.access.key_folders import load_keys
     from p2pledger.engine.signers.retired import current_path
     from p2pledger.primitives.errors import P2PLedgerError
+    from p2pledger.primitives.key_rings import public_keys_by_name
 
     keys: set[bytes] = set()
     for path in re.findall(_CARD_PATH, policy):
         with suppress(OSError, P2PLedgerError):  # They may be another user's.
-            files = load_keys(Path(path).parent).items()
-            keys.update(key.public_key for name, key in files if current_path(Path(name)) == Path(name))
+            files = public_keys_by_name(load_keys(Path(path).parent)).items()
+            keys.update(key for name, key in files if current_path(Path(name)) == Path(name))
     return keys
 
 
@@ -110,6 +111,7 @@ def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:
     from p2pledger.client.access.key_folders import load_keys
     from p2pledger.client.access.keyfiles import KeyFile, key_path
     from p2pledger.primitives.errors import BadConfiguration
+    from p2pledger.primitives.key_rings import by_public_key
     from p2pledger.primitives.names import match_known_name
 
     if (path := key_path(directory / "keys", who)).exists():
@@ -118,6 +120,7 @@ def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:
     if (name := match_known_name(who, keys)) in keys:
         return [keys[name]]
     policy = draft.asked.get(draft.names.find_account(who) or b"")
-    if found := [key for key in keys.values() if policy and key.public_key in dict(policy.keys)]:
+    local = by_public_key(keys.values())
+    if policy and (found := [local[key] for key, _ in policy.keys if key in local]):
         return found
     raise BadConfiguration("there is no such key file", where=str(path), code="no_key")

@@ -265,10 +265,10 @@ def _session[T](
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.checks.upgrade_risks import upgrade_risks
     from p2pledger.client.api.drafting.posted import PostedDrafts
+    from p2pledger.primitives.key_rings import join_keypairs
 
     remote = RemoteNetwork(directory)
-    here = remote.consortium.member_keys
-    keypairs = [*here.values(), *(KeyFile.load(each).keypair for each in key or ())]
+    keypairs = join_keypairs(remote.consortium.member_keys, [KeyFile.load(each).keypair for each in key or ()])
 
     async def confirm_risks(client: Client, operations: Sequence[Operation]) -> None:
         confirm({Risk.HALT: await upgrade_risks(client, operations, warn)}, accept_risk)

@@ -117,8 +117,9 @@ class LedgerBase:
         await self.client.aclose()
 
     @property
-    def _keypairs(self) -> tuple[Keypair, ...]:
-        return tuple(self._resolver.keypairs.values())
+    def _keypairs(self) -> Iterable[Keypair]:
+        """Iterating over them reads every key file. ``by_public_key`` reads only those that are looked up."""
+        return self._resolver.keypairs.values()
 
     @property
     def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
@@ -234,7 +235,8 @@ class LedgerBase:
     async def _wallet_for(self, who: str) -> Wallet:
         if self._open_wallet is None:
             raise InvalidInput("this ledger has no wallet", hint="Open it with p2pledger.connect", code="usage")
-        return self._open_wallet(self.client, await self._resolve_party(who), self._keypairs)
+        account = await self._resolve_party(who)
+        return self._open_wallet(self.client, account, tuple(self._keypairs))  # Any key may be a former one.
 
     async def _amount_to_units(self, asset: str, amount: FieldInput) -> tuple[bytes, int]:
         """Convert an amount without asking the node about its asset."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
@@ -93,6 +93,11 @@ class Party:
     @classmethod
     async def of(cls, ledger: Ledger, who: str, asset: str, *keypairs: Keypair) -> Party:
         """Resolve a party. Raises InvalidInput for an unknown name, or ``no_key`` if the keys cannot sign for it."""
+        return await cls.among(ledger, who, asset, keypairs)
+
+    @classmethod
+    async def among(cls, ledger: Ledger, who: str, asset: str, keypairs: Iterable[Keypair]) -> Party:
+        """Like ``of``. Of the keys of a large folder, it reads only the party's."""
         client, names = ledger.client, await fetch_ledger_names(ledger, [who])
         account = await account_named(client, names, who)
         return cls(

@@ -56,6 +56,28 @@ def test_the_library_and_the_commands_read_only_the_keys_that_sign(desk: Desk, m
     assert {name for name in read if name.startswith("Investor")} == set(NAMES[:2])
 
 
+def test_drafts_approvals_and_notes_read_no_key_of_other_parties(desk: Desk, monkeypatch, tmp_path) -> None:
+    desk.run(**CUSTOMERS)
+    commands, draft = Market(desk.cluster.directory, TODAY), tmp_path / "payment.draft"
+    assert commands.run("holdings", NAMES[0]).code == 0  # It indexes the new keys.
+    read, load = [], KeyFile.load
+    monkeypatch.setattr(KeyFile, "load", lambda path: read.append(path.stem) or load(path))
+    for command in (
+        ("tx", "transfer", NAMES[1], NAMES[0], "CNY@ICBC", 1, "--draft", draft),
+        ("draft", "post", draft, "--by", NAMES[1]),
+        ("draft", "list", NAMES[0]),
+        ("account", "approval", "list", NAMES[0]),
+    ):
+        done = commands.run(*command)
+        assert done.code == 0, done.talk
+    assert "no RSCoin period" in commands.run("money", "rscoin", "balance", NAMES[0], "CNY@ICBC").talk
+    with desk.ledger() as ledger:
+        payment = ledger.draft("transfer", source=NAMES[0], target=NAMES[1], asset="CNY@ICBC", amount=2)
+        ledger.submit(ledger.sign(payment)).check()
+        assert not ledger.approvals(NAMES[0])
+    assert {name for name in read if name.startswith("Investor")} == set(NAMES[:2])
+
+
 def test_a_trade_of_local_parties_that_the_file_no_longer_names_is_found(desk: Desk) -> None:
     desk.run(**CUSTOMERS, trades=[trade("T-1", *NAMES[:2], days=2)])
     [problem] = desk.run(trades=[trade("T-1", days=2)], **NO_STANDING_DATA).problems

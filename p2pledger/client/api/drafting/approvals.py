@@ -49,6 +49,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.key_rings import by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.approvals import (
     MAX_STEP_BYTES,
@@ -154,7 +155,7 @@ class ApprovalQueue:
 
     def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
         self.client, self.names, self._timeout_s = client, names, timeout_s
-        self._keypairs = {each.public_key: each for each in keypairs}
+        self._keypairs = by_public_key(keypairs)
         self.warn: Callable[[str], None] = logging.getLogger("p2pledger").warning
         self.confirm: Callable[[Client, Sequence[Operation]], Awaitable[None]] = confirm_upgrades
 

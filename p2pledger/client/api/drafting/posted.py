@@ -42,6 +42,7 @@ from p2pledger.primitives.chain.validity import DRAFT_VALIDITY_S
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.key_rings import by_public_key
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.drafts import (
     MAX_DRAFT_BYTES,
@@ -127,7 +128,7 @@ class PostedDrafts:
 
     def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
         self.client, self.names = client, names
-        self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
+        self._keypairs, self._timeout_s = by_public_key(keypairs), timeout_s
         self.warn: Callable[[str], None] = logging.getLogger("p2pledger").warning
         self.confirm: Callable[[Client, Sequence[Operation]], Awaitable[None]] = confirm_upgrades
         """The check that runs before operations are sent, and raises to stop them.
@@ -262,7 +263,8 @@ class PostedDrafts:
 
     async def _send(self, operations: Sequence[Operation], by: bytes) -> Outcome:
         await self._read_with_retry(partial(self.confirm, self.client, operations))
-        keypairs = await self._read_with_retry(partial(keys_for, self.client, [by], self._keypairs, self.names))
+        local = self._keypairs.values()
+        keypairs = await self._read_with_retry(partial(keys_for, self.client, [by], local, self.names))
         return await self.client.transact(operations, by, keypairs, timeout_s=self._timeout_s)
 
     async def _fetch_drafts(self, party: bytes) -> tuple[list[DraftLine], int]:

@@ -55,8 +55,8 @@ class SignatureCalls(LedgerBase):
         draft.check(self.client.genesis.network_id, clock.height, clock.time_ms)
         await self._read_with_retry(lambda: require_usable(self.client, draft, "file"))
         self._resolver.read_key_files()
-        wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
-        signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
+        local, wanted = self._resolver.keypairs, {key for policy in draft.asked.values() for key, _ in policy.keys}
+        signing = [local[key] for key in sorted(wanted) if key in local]
         if not signing:
             raise InvalidInput("the draft needs none of the local keys", code="no_key")
         if any(keypair.is_external for keypair in signing):

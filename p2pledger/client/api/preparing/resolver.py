@@ -34,7 +34,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.key_rings import KeyRing, RingBackedKeys, public_keys_by_name
+from p2pledger.primitives.key_rings import KeyRing, RingBackedKeys, by_public_key, public_keys_by_name
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.quoting import possible_names
 from p2pledger.primitives.notation.values import Names
@@ -100,8 +100,9 @@ class Resolver:
         key_files: Callable[[], Mapping[str, Keypair]],
     ) -> None:
         self._client, self._key_files = client, key_files
-        self.loaded_keypairs = {keypair.public_key: keypair for keypair in keypairs}
-        self._keypairs: Mapping[bytes, Keypair] = self.loaded_keypairs
+        given = by_public_key(keypairs)
+        self.loaded_keypairs: dict[bytes, Keypair] = given if isinstance(given, dict) else {}
+        self._keypairs = given if isinstance(given, dict) else RingBackedKeys(self.loaded_keypairs, given)
         self.all_names: Names | None = None
         """The whole directory, if it was read and no lookup has contradicted it since."""
         self.all_names_height = 0
@@ -137,7 +138,7 @@ class Resolver:
     def add_keys(self, files: Mapping[str, Keypair]) -> None:
         """Add keys to ``keypairs``. A known key stays, since it may have been unlocked."""
         if isinstance(files, KeyRing):
-            self._keypairs = RingBackedKeys(self.loaded_keypairs, files)
+            self._keypairs = RingBackedKeys(self.loaded_keypairs, by_public_key(files.values()))
         else:
             for keypair in files.values():
                 self.loaded_keypairs.setdefault(keypair.public_key, keypair)
