@@ -106,6 +106,8 @@ class StoredRun:
         self._runs, self._queries = runs, runs.queries
         self.number, self.is_base, self.first, self.last, self.size, self.records = values
         self._bits = None if self.records <= MAX_FILTERED_RECORDS else b""
+        self._sought: tuple[tuple[bytes, int], bytes, int] = (END, 0), b"", 0
+        """The page that was found last: its fence, the next page's first key, and its number."""
 
     def may_have(self, key: bytes) -> bool:
         if self._bits is None:
@@ -115,11 +117,15 @@ class StoredRun:
 
     def seek(self, key: bytes, height: int) -> int:
         """Return the number of the page with the last record at or before (key, height); 0 if there is none."""
+        fence, until, page = self._sought
+        if fence <= (key, height) and key < until:  # Most runs have nothing between two ascending keys.
+            return page
         first_key, first_height, page = self._row(_FENCE, self.number, key, height)
         [(records, until)] = self.pages(page, 1)  # Fences have no checksum. The caller finds this page in the cache.
         has_first = not page or (core.find_record(records, first_key, first_height) or (-1,))[0] == first_height
         if not has_first or until < min(key, END):
             raise self._queries.damaged(f"the page boundaries of sorted run {self.number} do not match its pages")
+        self._sought = (first_key, first_height), until, page
         return int(page)
 
     def pages(self, first: int, count: int) -> list[Page]:

@@ -159,12 +159,14 @@ class Reading:
         *,
         among: Collection[bytes] | None = None,
         is_read_whole: bool = False,
+        where: Callable[[RowT], bool] | None = None,
     ) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) for the rows that an index lists under any of ``subjects``, in key order after ``after``.
 
         With ``subjects`` None, any subject matches. While the indexes are incomplete, this scans the table.
         A caller that has chosen some of the ``listed_parts`` gives them as ``among``. If it will not stop early,
-        ``is_read_whole`` lets the state fetch those rows in fewer passes.
+        ``is_read_whole`` lets the state fetch those rows in fewer passes. ``where`` drops rows before their subjects
+        are checked, which reads further rows.
         """
         rows: Iterable[tuple[bytes, RowT]]
         if among is not None:
@@ -178,6 +180,8 @@ class Reading:
         else:
             rows = self.books.rows(index.row, index.row_prefix, after or None)
         for key, row in rows:
+            if where and not where(row):
+                continue
             if any(subjects is None or each in subjects for each in index.subjects(self.books, key, row)):
                 yield key, row
 

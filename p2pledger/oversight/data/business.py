@@ -20,7 +20,7 @@ from p2pledger.market.features.settlement.views.successors import Found
 from p2pledger.market.index.executions import may_read_execution, may_read_trade, trades_at
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.oversight.data.columns import Row
-from p2pledger.oversight.data.selected import select
+from p2pledger.oversight.data.selected import OPEN_TRADE_COST, select
 from p2pledger.oversight.data.source import Source, pages
 from p2pledger.oversight.reports import workload
 from p2pledger.oversight.reports.instructions import Instructions
@@ -97,7 +97,8 @@ def open_trades(source: Source) -> Iterator[Row]:
     """
     found, height = _Trades(source), source.selection.last
     positions, among = dict[bytes, bytes](), source.instructions
-    if among is None and (selected := select(source, found.instructions, workload.open_trades(found.read))):
+    scanned = workload.open_trades(found.read)
+    if among is None and (selected := select(source, found.instructions, scanned, OPEN_TRADE_COST)):
         among = sorted(selected.instructions)
 
     def still_open() -> Iterator[Fulfilment]:

@@ -20,7 +20,9 @@ from p2pledger.oversight.reports.selection import MAX_ACCOUNTS, Selection, selec
 from p2pledger.oversight.reports.trades import trading_positions
 
 _COST: Final = 5
-"""A selected event costs about as much as this many trades of a scan."""
+"""A selected event costs about as much as this many finished trades of a scan."""
+OPEN_TRADE_COST: Final = 3
+"""Open trades are scattered over their tables, so each costs about as much as this many finished ones."""
 _MAX_EVENTS: Final = 200_000
 """The limit on the selected events, and thus on the memory of a selection."""
 
@@ -33,12 +35,12 @@ class Selected(NamedTuple):
     instructions: set[bytes]
 
 
-def select(source: Source, instructions: Instructions, scanned: Iterator[object]) -> Selected | None:
+def select(source: Source, instructions: Instructions, scanned: Iterator[object], cost: int = 1) -> Selected | None:
     """Return what the source's filters select. Return None if the index cannot tell, or if a scan is faster.
 
-    ``scanned`` has an item for each trade that a scan would read.
+    ``scanned`` has an item for each trade that a scan would read, and ``cost`` is that of one such trade.
     """
-    selection = _postings_of(source)
+    selection, scanned = _postings_of(source), (each for each in scanned for _ in range(cost))
     if selection is None or source.index.base or selection.first > 1 or not _is_cheaper(source, selection, scanned):
         return None
     found, made = Selected(defaultdict(set), {}, set()), set[bytes]()

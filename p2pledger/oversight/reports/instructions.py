@@ -14,6 +14,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.settlement.indexes import open_candidates
 from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.features.settlement.trade.parts import Pieces
@@ -119,7 +120,7 @@ class Instructions:
         """Yield those of these instructions that the state has at the report's last height. They are read in bulk."""
         index, height = self._index, self._read.block.height
         for start in range(0, len(identifiers), _OPEN_AT_ONCE):
-            self._check_time()
+            self.check_time()
             keys, state = identifiers[start : start + _OPEN_AT_ONCE], BulkState(index, height)
             state.fetch(fetch_pointers(index, keys, height))
             books = Books(state)
@@ -145,7 +146,7 @@ class Instructions:
         return chain(selected, earlier) if newest_first else chain(earlier, selected)
 
     def _selected(self, block: Listed) -> BlockChanges:
-        self._check_time()
+        self.check_time()
         entries = block.read(slice(None))
         changes = _changes_in(block.height, (entry for entry in entries if entry[1] == STATUS_EVENT))
         self._find_records({block.height: changes})
@@ -176,7 +177,7 @@ class Instructions:
             self._find_records(found)
             for height in window:
                 if height in found or height == window[0]:
-                    self._check_time()
+                    self.check_time()
                 yield height, found.get(height, [])
             is_small = sum(map(len, found.values())) < _WINDOW_EVENTS
             size = min(2 * size, max_size) if is_small else max(1, size // 2)
@@ -189,9 +190,9 @@ class Instructions:
             height: {key: pointers[key] for key in keys if key in pointers} for height, keys in ending.items()
         }
 
-    def _check_time(self) -> None:
-        """Read one row, so that a state with a time limit can abort a long search."""
-        self._read.version.get(InstructionRow.table, bytes(32))
+    def check_time(self) -> None:
+        """Read one row, so that a state with a time limit can abort a long search. It soon has this one in memory."""
+        self._read.version.get(Table.ASSETS, bytes(16))
 
     def _changes(self, first: int, last: int) -> Iterator[tuple[int, list[Change]]]:
         for height, entries in groupby(self._index.status_events(first, last), itemgetter(0)):
@@ -290,7 +291,7 @@ class Instructions:
         The originals are found by the block's status events. The index's first block has none, so its whole state is
         scanned.
         """
-        self._check_time()
+        self.check_time()
         books = Books(self._index.at(height))
         if height <= self._base:
             rows: Iterable[tuple[bytes, InstructionRow]] = books.rows(InstructionRow)

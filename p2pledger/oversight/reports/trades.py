@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields
 from decimal import Decimal
 from functools import lru_cache
+from itertools import chain
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import sub_accounts_of
 from p2pledger.market.features.settlement.rows import (
-    InstructionRow,
     LegRow,
     Moment,
     legs_of,
@@ -103,18 +103,17 @@ def trades(
 
     selection = select_trades(past.index, read, after, party, asset)
     for height, changes, movements in instructions.selected_blocks(after, selection, newest_first=newest_first):
-        found = [
-            trade
-            for each, moment in first_settled(instructions, changes, is_told)
-            for trade in pricing.of_instruction(each.key, moment, each.books)
-        ]
-        read.version.get(InstructionRow.table, bytes(32))  # A state with a time limit ends a long search here.
+        instructions.check_time()
+        settled = first_settled(instructions, changes, is_told)
+        sources = [pricing.of_instruction(each.key, moment, each.books) for each, moment in settled]
         if not venue:
-            found += pricing.of_transactions(past, height, trading_positions(movements))
+            sources.append(pricing.of_transactions(past, height, trading_positions(movements)))
         if movements is None or movements:
-            found += pricing.of_books(past, height)
-            found += () if venue else pricing.of_sales(past, height)
-        for trade in reversed(found) if newest_first else found:
+            sources.append(pricing.of_books(past, height))
+            sources += () if venue else [pricing.of_sales(past, height)]
+        # The sources are lazy, so a page that ends within a block does not price the rest of it.
+        ordered = (reversed(list(each)) for each in reversed(sources)) if newest_first else sources
+        for trade in chain.from_iterable(ordered):
             is_wanted = wanted_venue in ("", trade.venue) and wanted_party in ("", trade.seller, trade.buyer)
             if is_wanted and trade.security.startswith(asset):
                 yield trade

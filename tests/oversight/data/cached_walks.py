@@ -143,6 +143,7 @@ def single_reads() -> Iterator[None]:
         patch.setattr(instructions, "fetch_pointers", lambda *_: {})
         patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
         patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
+        patch.setattr(bulk_state, "_READS_PER_INDEX_PAGES", sys.maxsize)
         patch.setattr(instructions, "open_candidates", lambda read: [each for each, _ in open_instructions(read)])
         patch.setattr(instructions, "may_be_novated_side", lambda found: found.row.origin is Origin.PARTY)
         yield

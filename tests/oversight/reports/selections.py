@@ -176,6 +176,7 @@ class Questions:
                 patch.setattr(forecast, "matched_legs", all_matched_legs)
                 patch.setattr(bulk_state, "_MIN_BATCH", sys.maxsize)
                 patch.setattr(bulk_state, "_READS_PER_PAGE", sys.maxsize)
+                patch.setattr(bulk_state, "_READS_PER_INDEX_PAGES", sys.maxsize)
                 self.require_equal(kind, found, list(answer(contexts[1])), name, after, last, *about)
 
         wanted = draw.choice(({"party": party}, {"party": draw.choice([party, *sub_accounts])}))

@@ -6,8 +6,8 @@ from random import Random
 import pytest
 
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.ledger.trade_records import TRADE_TABLES
-from p2pledger.oversight.reports.bulk_state import BulkState
+from p2pledger.engine.ledger.trade_records import TRADE_TABLES, stored_table
+from p2pledger.oversight.reports.bulk_state import BulkState, fetch_pointers
 from tests.market.index.contents import small_runs
 from tests.market.index.fed_walk import FedNode
 from tests.oversight.reports.selections import walked
@@ -60,3 +60,29 @@ def test_random_reads_equal_single_reads(index, seed, monkeypatch):
         assert state.get(table, key) == plain.get(table, key)
         scan = table, key[: draw.choice((0, 1, 2, 6, 32))], draw.choice((None, key, other)), draw.choice((1, 2, 1_000))
         assert state.scan(*scan) == plain.scan(*scan)
+
+
+def test_a_scattered_batch_comes_from_records_and_keeps_the_rows_from_before_them(tmp_path, monkeypatch):
+    """This walk upgrades from rules version 4, so it has loose rows that the table of stored rows lacks."""
+    small_batches(monkeypatch)
+    with closing(FedNode(tmp_path, walked(3, 80)[0])) as node:
+        node.finalise(len(node.chain))
+        node.catch_up()
+        index, searched, search = node.index, set(), node.index.rows_beginning
+
+        def watched(table, prefixes, height):
+            searched.update(prefixes if table != stored_table(Table.INSTRUCTIONS) and height == index.height else ())
+            return search(table, prefixes, height)
+
+        monkeypatch.setattr(index, "rows_beginning", watched)
+        state, plain = BulkState(index, index.height), index.at(index.height)
+        identifiers = [key for key, _ in plain.scan(Table.INSTRUCTIONS)]
+        packed = fetch_pointers(index, identifiers, index.height).keys()
+        assert packed
+        assert set(identifiers) - dict(plain.scan(stored_table(Table.INSTRUCTIONS))).keys()
+        monkeypatch.setattr("p2pledger.oversight.reports.bulk_state._MIN_BATCH", len(identifiers))  # No pairs apart.
+        state.read_ahead(Table.INSTRUCTIONS, [key[:6] for key in identifiers])
+        for key in identifiers:
+            assert state.scan(Table.INSTRUCTIONS, key[:6]) == plain.scan(Table.INSTRUCTIONS, key[:6])
+            assert all(state.scan(table, key) == plain.scan(table, key) for table in TRADE_TABLES)
+        assert searched == set(identifiers) - packed

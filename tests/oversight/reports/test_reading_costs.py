@@ -8,6 +8,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.engine.directory.config import load_config
+from p2pledger.market.features.settlement import indexes
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index import packed_layer
 from p2pledger.market.index.past import Past
@@ -17,6 +18,7 @@ from p2pledger.oversight.data import selected
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.oversight.reports import workload
+from p2pledger.oversight.reports.pairing import Pairing
 from p2pledger.oversight.reports.trail.replay import trail
 from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.chain.transactions import Transfer
@@ -47,9 +49,12 @@ QUESTIONS = {
     "a party's trail": lambda context: trail_of(context, "dave"),
     "a firm's decisions": lambda context: [decisions.decisions(context, ALICE)],
     "a party's due trades": lambda context: instructions.due(context, DAVE).lines,
+    "an instruction by its reference": lambda context: [instructions.instruction(context, "T-0")],
+    "a party's instructions": lambda context: instructions.instructions(context, DAVE).lines,
+    "a party's tasks": lambda context: context.view("tasks", DAVE).lines,
+    "own sides": lambda context: [context.view("own_sides", DAVE, "A-17")],
 }
 FIRM_QUESTIONS = {
-    "another party's tasks": lambda context: context.view("tasks", DAVE).lines,
     "first due trade": lambda context: instructions.due(context, ALICE, limit=1).lines,
     "cash ladder of a week": lambda context: ladder.ladder(context, ALICE, 7).lines,
     "breaks": lambda context: [instructions.trade_breaks(context, ALICE)],
@@ -62,6 +67,15 @@ BULK_QUESTIONS = {
     "the market's exposure": lambda context: reports.exposure_report(context).lines,
 }
 """These read all of Alice's open trades."""
+OTHER_QUESTIONS = {
+    "the newest trade": lambda context: reports.feed(context, limit=1).lines,
+    "breaks in a node's state": lambda context: [breaks_without_list(context)],
+}
+
+
+def breaks_without_list(context):
+    context.read.hindered_tasks = lambda after: None
+    return instructions.trade_breaks(context, ALICE)
 
 
 def quick_reports(context):
@@ -141,9 +155,11 @@ def costs_in(directory, blocks_of_others):
         count(packed_layer, "decode_events", "events", len)
         count(packed_layer, "status_events_in", "events", len)
         count(InstructionRow, "decode", "trade rows")
+        count(Pairing, "of_instruction", "priced trades")
+        count(indexes, "participants_of", "lists of participants")
         count(core, "scan_batch", "batches")
         count(Queries, "rows", "round trips")
-        for name, ask in (QUESTIONS | FIRM_QUESTIONS | BULK_QUESTIONS).items():
+        for name, ask in (QUESTIONS | FIRM_QUESTIONS | BULK_QUESTIONS | OTHER_QUESTIONS).items():
             past = Past(node.genesis, NODE_KEY.public_key, node.finals, node.index)
             context = ReadContext(past, node.height, until_s=inf, config=load_config(directory))
             counts.clear()
@@ -181,3 +197,15 @@ def test_open_trades_share_their_round_trips(costs, question):
     assert many["rows"] > few["rows"] + further_trades
     assert many["trade rows"] >= few["trade rows"] + further_trades
     assert many["round trips"] < few["round trips"] + further_trades
+
+
+def test_a_page_of_the_feed_prices_only_its_own_trades(costs):
+    """The second trade tells that there is a next page."""
+    for lines, counts in (each["the newest trade"] for each in costs):
+        assert (lines, counts["priced trades"]) == (1, 2)
+
+
+def test_breaks_in_a_nodes_state_read_only_the_row_of_a_matched_trade(costs):
+    (_, few), (_, many) = (each["breaks in a node's state"] for each in costs)
+    assert many["trade rows"] > few["trade rows"]
+    assert many["lists of participants"] == 0

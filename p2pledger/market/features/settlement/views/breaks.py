@@ -191,8 +191,13 @@ def trade_breaks(read: Reading, fields: Fields) -> TradeBreaks:
     party, after = fields.binary("party", 32), optional(fields, "after")
     accounts, breaks = read.with_managed(read.accounts_for("the trades of", party)), Breaks(read)
 
+    def is_unmatched(row: InstructionRow) -> bool:
+        return row.matched is not Matched.MATCHED
+
     def lines() -> Iterator[TradeBreak]:
-        rows = hindered_instructions(read, accounts, after) if read.has_indexes else open_instructions(read)
+        rows = (
+            hindered_instructions(read, accounts, after, is_unmatched) if read.has_indexes else open_instructions(read)
+        )
         for key, row in rows:
             if key > after and row.by in accounts and (line := breaks.line(key, row)):
                 yield line

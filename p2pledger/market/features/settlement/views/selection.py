@@ -11,7 +11,7 @@ therefore never costs it much more than its own business does.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from itertools import chain, islice
 from typing import Final
 
@@ -89,11 +89,11 @@ def hindered_task_keys(read: Reading, accounts: Collection[bytes], after: bytes 
 
 
 def hindered_instructions(
-    read: Reading, accounts: Collection[bytes], after: bytes
+    read: Reading, accounts: Collection[bytes], after: bytes, where: Callable[[InstructionRow], bool] | None = None
 ) -> Iterator[tuple[bytes, InstructionRow]]:
     """Yield open instructions of these accounts in key order after ``after``. Those in time may be left out."""
     among = _hindered_or_due(read, accounts, 0) if read.has_indexes else None
-    return read.indexed(OPEN_INSTRUCTIONS, accounts, after, among=among)
+    return read.indexed(OPEN_INSTRUCTIONS, accounts, after, among=among, where=where)
 
 
 def queued_by_last_day(read: Reading, accounts: Collection[bytes]) -> list[DueItem]:
