@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
@@ -117,7 +117,7 @@ class LedgerBase:
         await self.client.aclose()
 
     @property
-    def _keypairs(self) -> Iterable[Keypair]:
+    def _keypairs(self) -> Collection[Keypair]:
         """Iterating over them reads every key file. ``by_public_key`` reads only those that are looked up."""
         return self._resolver.keypairs.values()
 
