@@ -5,7 +5,8 @@ import pytest
 from p2pledger.engine.application import NotEntitled
 from p2pledger.market.features.settlement.views import firm_trade as firm_trades
 from p2pledger.market.features.settlement.views.firm_sides import firm_reference
-from p2pledger.market.reading.access import NoView
+from p2pledger.market.reading.access import NoView, Reading
+from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Cancel, Leg, LockInstruction, SetHold
 from p2pledger.primitives.market.netting import side_id
@@ -30,6 +31,7 @@ from tests.market.features.settlement.firm_views import (
 )
 from tests.market.market_world import BOND, CASH, SHARE
 from tests.market.reading.queries import asked
+from tests.market.small_market import key
 from tests.market.trading import TODAY
 
 
@@ -228,6 +230,32 @@ def test_after_a_novation_each_firm_has_its_own_outcome():
     assert [(x.id, x.kind) for x in seller.pieces] == [(side_id(trade, ACCOUNTS["c"]), "novated")]
     central = view(world, seller.reason_piece)
     assert (central.trade, NAMES[central.counterparty], central.delivers) == (seller.reason_piece, "c", False)
+
+
+@pytest.mark.parametrize(("rules_version", "added"), [(9, (30, 30, 0)), (10, (30, 0, 30))])
+def test_an_added_charge_is_settled_when_the_ledger_has_collected_it(rules_version, added):
+    world, legs = market(rules_version), (Leg(ACCOUNTS["c"], ACCOUNTS["b"], SHARE, 5), pay("b", "c", 500_000))
+    report(world, *legs, calendar="CCP")
+    own = side(world, "c", "b", "C-1", *legs, pay("c", "tax", 30), calendar="CCP", venue="sse")
+    run(world)
+    assert [figures(each) for each in view(world, own).charges] == [added]
+    assert world.free("tax", CASH) == added[1]
+
+
+def test_the_number_of_parts_does_not_change_the_rows_that_are_read(monkeypatch):
+    monkeypatch.setattr(firm_trades, "PIECES_PAGE", 1)
+    world = market()
+    ours, _ = pair(world)
+    allow_parts(world, "a", "b")
+    counts = []
+    for parts in 2, 12:
+        for _ in range(parts):
+            settle_part(world, ours, 1)
+        state = Budgeted(world.version, "test", 10**6)
+        found = firm_trades.firm_trade(Reading(state, world.place, key("a").public_key), ours)
+        counts.append(state.rows)
+    assert counts[0] == counts[1]
+    assert (figures(found.quantity), figures(found.amount)) == ((40, 14, 26), (4_003, 1_400, 2_603))
 
 
 def test_a_failing_piece_gives_the_reason():

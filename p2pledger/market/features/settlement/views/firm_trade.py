@@ -19,6 +19,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.features.settlement.legs.charges import charges_of
 from p2pledger.market.features.settlement.legs.fees import hidden_legs, visible_added_charges
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -36,10 +37,10 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.timing.closures import foreseen
 from p2pledger.market.features.settlement.views.firm_legs import Trader, labelled_legs
 from p2pledger.market.features.settlement.views.firm_sides import own_trade, takes_part
-from p2pledger.market.features.settlement.views.fulfilment import Fulfilment, OneState, allocations_in, fulfilment_of
+from p2pledger.market.features.settlement.views.fulfilment import Fulfilment, OneState, fulfilment_of
 from p2pledger.market.features.settlement.views.instruction_views import concerns, require_visible
 from p2pledger.market.features.settlement.views.reasons import Standing
-from p2pledger.market.features.settlement.views.successors import Found, cuts_of, is_allocated
+from p2pledger.market.features.settlement.views.successors import Found, cuts_of, is_allocated, replacements_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
@@ -238,12 +239,9 @@ class _View:
         hidden = self._hidden(found, [each.leg for each in amounts])
         own = [each for at, each in enumerate(amounts) if each.leg.is_charge and at not in hidden]
         added = visible_added_charges(self._read.scope, found.books, found.key, found.row)
-        if is_allocated(found):
-            return self._charges_of_block(found, [*(each.leg for each in own), *added])
-        if found.row.situation is Situation.NOVATED and not done.is_open:  # Its sides have them as added charges.
-            own, added = [], [*(each.leg for each in own), *added]
-        elif done.is_open:
-            own = [each._replace(open=each.leg.amount - (each.settled or 0)) for each in own]
+        has_stored_labels = bool(charges_of(done.legs) or added)  # Earlier rules novate a fee as they do the price.
+        if is_allocated(found) or (found.row.situation is Situation.NOVATED and has_stored_labels):
+            return self._charges_of_replaced(found, [*(each.leg for each in own), *added])
         return [*own, *(self._added_charge(done, amounts, leg) for leg in added)]
 
     def _added_charge(self, done: Fulfilment, amounts: Sequence[_Amounts], charge: LegRow) -> _Amounts:
@@ -256,12 +254,12 @@ class _View:
         due = None if delivery.settled is None else charge.amount * delivery.settled // max(delivery.leg.amount, 1)
         return _Amounts(charge, due, 0)
 
-    def _charges_of_block(self, block: Found, stated: Sequence[LegRow]) -> list[_Amounts]:
-        """Return the charges of a block's allocations, and the share of the block's own parts."""
-        allocations = allocations_in(self._state, block, block.height)
-        shares = [each for allocation in allocations for each in self.charges(self.fulfilment(allocation))]
-        cuts = cuts_of(block)
-        if not cuts.parts:
+    def _charges_of_replaced(self, whole: Found, stated: Sequence[LegRow]) -> list[_Amounts]:
+        """Return the charges that allocations or novated sides have taken over. The rest has fallen due before."""
+        cuts = cuts_of(whole)
+        successors = (self._state.latest(key, 0, whole.height) for key in replacements_of(whole))
+        shares = [each for found in successors if found for each in self.charges(self.fulfilment(found))]
+        if cuts.allocations and not cuts.parts:
             return shares
         block_accounts = {allocation.account: cuts.allocated_by for allocation in cuts.shares}
         rest = Counter[tuple[bytes, bytes, bytes]]()

@@ -20,9 +20,14 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
 from p2pledger.market.features.settlement.trade.parts import Pieces, trade_of
-from p2pledger.market.features.settlement.views.successors import Found, agreed_legs, cuts_of, is_allocated
+from p2pledger.market.features.settlement.views.successors import (
+    Found,
+    agreed_legs,
+    cuts_of,
+    is_allocated,
+    replacements_of,
+)
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.responses.matching import NOVATED
 
@@ -175,7 +180,7 @@ def _of_split_trade(source: TradeSource, trade: Found, height: int, visibility: 
             return [larger.get(at, _Rest(leg.amount, leg.amount)) for at, leg in enumerate(legs)]
         if is_allocated(found):
             replaced.append(found)
-            sums, allocations = [_NOTHING] * len(legs), list(allocations_in(source, found, height))
+            sums, allocations = [_NOTHING] * len(legs), list(_allocations(source, found, height))
             if any(each.row.transformed_ms != found.row.transformed_ms for each in allocations):
                 return all_or_none(allocations, legs)
             for piece, positions in zip(allocations, _positions(found, allocations), strict=True):
@@ -239,11 +244,9 @@ def _shown_sides(source: TradeSource, whole: Found, height: int, visibility: Vis
     return list(filter(is_shown, sides)) or sides
 
 
-def allocations_in(source: TradeSource, whole: Found, height: int) -> Iterator[Found]:
-    """Yield the allocations of a block, in order."""
-    cuts = cuts_of(whole)
-    for number in range(cuts.parts, cuts.parts + cuts.allocations):
-        piece = source.latest(part_id(whole.key, number + 1), whole.height, height)
+def _allocations(source: TradeSource, whole: Found, height: int) -> Iterator[Found]:
+    for key in replacements_of(whole):
+        piece = source.latest(key, whole.height, height)
         assert piece is not None, "an allocation stays as long as its original"
         yield piece
 

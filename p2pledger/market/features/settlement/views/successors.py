@@ -17,6 +17,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, le
 from p2pledger.market.features.settlement.trade.parts import PieceOf, Pieces
 from p2pledger.market.reading.indexes import is_complete, key_parts
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.netting import side_id
@@ -96,10 +97,20 @@ def made_from(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
     """Return the identifiers of an instruction's parts, then of its allocations or novated sides."""
     pieces = books.row(Pieces, Pieces.key(key)) or Pieces()
     made = [part_id(key, number + 1) for number in range(pieces.parts + pieces.allocations)]
-    if row.rule == NOVATED:
-        legs = principal_legs(legs_of(books, key))
-        made += sorted({side_id(key, side) for leg in legs for side in (leg.giver, leg.taker)})
-    return made
+    return made + _novated_sides(books, key) if row.rule == NOVATED else made
+
+
+def replacements_of(whole: Found) -> list[bytes]:
+    """Return the identifiers of an instruction's allocations or novated sides."""
+    if whole.row.rule == NOVATED:
+        return _novated_sides(whole.books, whole.key)
+    cuts = cuts_of(whole)
+    return [part_id(whole.key, cuts.parts + number + 1) for number in range(cuts.allocations)]
+
+
+def _novated_sides(books: Books, key: bytes) -> list[bytes]:
+    legs = principal_legs(legs_of(books, key))
+    return sorted({side_id(key, side) for leg in legs for side in (leg.giver, leg.taker)})
 
 
 def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
@@ -112,9 +123,8 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
         return legs_of(books, identifier)
     amounts: Counter[tuple[bytes, bytes, bytes, bool]] = Counter()
     whole = require_instruction(books, identifier)
-    for each in (identifier, *(part_id(identifier, number + 1) for number in range(cut.parts))):
-        part = books.row(InstructionRow, each) or whole
-        for leg in legs_of(books, each):
+    for part, legs in _shares_of(books, identifier, whole, cut):
+        for leg in legs:
             present = Counter({leg.asset: leg.amount})
             if part.transformed_ms != whole.transformed_ms:
                 since_ms = max(part.transformed_ms, part.entry.time_ms)
@@ -127,6 +137,22 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
         LegRow(deliverer, receiver, asset, amount, is_charge)
         for (deliverer, receiver, asset, is_charge), amount in amounts.items()
     ]
+
+
+def _shares_of(
+    books: Books, identifier: bytes, whole: InstructionRow, cut: Pieces
+) -> Iterator[tuple[InstructionRow, list[LegRow]]]:
+    """Yield rows and legs that add up to an instruction as agreed.
+
+    The other firm can make many parts, so they are read only if the agreed amounts are not stored, or are outdated.
+    """
+    rest = legs_of(books, identifier)
+    if cut.agreed and not whole.transformed_ms:
+        yield whole, [replace(leg, amount=amount) for leg, amount in zip(rest, cut.agreed, strict=True)]
+        return
+    yield whole, rest
+    for part in (part_id(identifier, number + 1) for number in range(cut.parts)):
+        yield books.row(InstructionRow, part) or whole, legs_of(books, part)
 
 
 def successors_of(books: Books, principal: bytes) -> Iterator[bytes]:
