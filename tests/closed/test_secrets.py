@@ -71,7 +71,7 @@ def candidates(field: Field, planted: Planted) -> list[str]:
     values = {
         **dict.fromkeys(("day", "time_ms"), ()),
         **records,
-        **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind"), ()),
+        **dict.fromkeys(("after", "limit", "skip", "amount", "days", "assume", "code", "kind", "only_quick"), ()),
         **dict.fromkeys(("all", "removed"), ("yes", "no")),
         **dict.fromkeys(("block", "height"), heights),
         **dict.fromkeys(("record", "records", "id"), every),

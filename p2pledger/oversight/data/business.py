@@ -199,7 +199,9 @@ class _Block:
         self._source, self._height, self._owners, state = source, height, source.owners(), source.index.at(height)
         self._party = cache(lambda account: self._owners.party(account, height))
         self._today = cache(lambda register: calendar_of(state, register).day_of(source.time_at(height) or 0))
-        self._pairing = Pairing(Books(state), trades.scope, self._party, self._owners.fetch, trades.price_height)
+        self._pairing = Pairing(
+            Books(state), trades.scope, self._party, self._owners.fetch, trades.price_height, source.selection.party
+        )
         self._trades, self._has_own_references = trades, 0 < trades.price_height <= height
 
     def instructed(self, found: Iterable[Fulfilment]) -> Iterator[Row]:

@@ -70,11 +70,14 @@ class Pairing:
         holder: Callable[[bytes], bytes] | None = None,
         fetch: Callable[[Iterable[bytes]], None] = lambda accounts: None,
         priced_from: int | None = None,
+        party: bytes = b"",
     ) -> None:
         """A caller that knows accounts' holders in bulk gives ``holder``. ``fetch`` tells it which will be needed.
 
-        One that reads many blocks gives the ``price_height`` as ``priced_from``.
+        One that reads many blocks gives the ``price_height`` as ``priced_from``. If a third party passes on
+        another amount than it gets, a deal has the price of ``party`` if that sells, and otherwise the buyer's.
         """
+        self._party = party
         self._priced_from = price_height(books) if priced_from is None else priced_from
         self._books, self._scope, self._fetch = books, scope, fetch
         self.asset = cache(partial(require_asset, books))
@@ -104,8 +107,12 @@ class Pairing:
         [(seller, buyer)] = ends
         if same_party(self._books, seller, buyer):
             return []
-        payments = [leg for leg in price_legs(self._books, legs) if not same_party(self._books, leg.giver, seller)]
+        price = price_legs(self._books, legs, seller if self._is_party(seller) and not self._is_party(buyer) else buyer)
+        payments = [leg for leg in price if not same_party(self._books, leg.giver, seller)]
         return [Deal("instruction", deliveries, payments)] if payments else []
+
+    def _is_party(self, account: bytes) -> bool:
+        return self._party in (account, self._holder(account), customer_of(self._books, account))
 
     def of_transactions(
         self, past: Past, height: int, only: Collection[int] | None = None

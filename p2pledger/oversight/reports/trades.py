@@ -152,7 +152,7 @@ class _Pricing:
 
     def __init__(self, read: Reading, customer: bytes = b"", *, has_labels: bool = False) -> None:
         self._label_of = lru_cache(_MAX_CACHED)(read.labels.sub_account) if has_labels else None
-        self._read, self._pairing = read, Pairing(read.books, read.scope)
+        self._read, self._pairing = read, Pairing(read.books, read.scope, party=customer)
         at_brokers = sub_accounts_of(read.books, customer) if customer else ()
         self._customers = dict.fromkeys(filter(read.scope.looks_through, at_brokers), customer)
         self.name = lru_cache(_MAX_CACHED)(self._name)

@@ -64,6 +64,14 @@ def test_a_price_to_a_paying_agent_is_the_trades_amount(days):
     ]
 
 
+def test_a_party_gets_its_own_price_from_a_venue_that_deals(days):
+    legs = leg("alice", "bob", BOND, 10), leg("bob", "sse", CASH, 700), leg("sse", "alice", CASH, 690)
+    days.block(at(TODAY, 9), ([marked(report("DEALT", *legs))], "sse"))
+    days.index()
+    amounts = [pick(read(days, "trades", party=party), "agreed_amount") for party in (b"", BOB, ALICE)]
+    assert amounts == [[("7.00",)], [("7.00",)], [("6.90",)]]
+
+
 def test_a_fails_value_is_its_price(days):
     legs = leg("dave", "bob", SHARE, 1), leg("bob", "dave", CASH, 70), leg("bob", "sse", CASH, 5)
     days.block(at(TODAY, 9), ([report("SHORT", *legs)], "sse"))

@@ -20,9 +20,9 @@ def labelled_legs(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> 
     return infer_labels(books, legs, row.place_of_trade)
 
 
-def price_legs(books: Books, legs: Sequence[LegRow]) -> list[LegRow]:
-    """Return the payments that make up the price of labelled legs, as the buyer pays it."""
-    return [legs[at] for at in Trader(books, legs, NOBODY, None).price(legs)]
+def price_legs(books: Books, legs: Sequence[LegRow], account: bytes = NOBODY) -> list[LegRow]:
+    """Return the payments that make up the price of labelled legs, for a trader's account or else for the buyer."""
+    return [legs[at] for at in Trader(books, legs, account, None).price(legs)]
 
 
 class Trader:

@@ -62,7 +62,7 @@ export function withGuard(hex, present) {
   const encoded = (values, field) => join(encode(toValue(field, values[field.name])));
   const changed = terms.filter((field) => hexOf(encoded(fields, field)) !== hexOf(encoded(present, field)));
   const digest = sha256(join(ascii("p2pledger/terms/1"), encode([terms.map((field) => encoded(present, field))])));
-  return encodeOperation(name, { counterparty: "", venue: "", otc: false, ...fields, changed_terms: changed.map((field) => field.name), replaced_digest: hexOf(digest) });
+  return encodeOperation(name, { counterparty: "", venue: "", otc: false, labels: [], ...fields, changed_terms: changed.map((field) => field.name), replaced_digest: hexOf(digest) });
 }
 
 /** Converts a decimal text to smallest units, exactly. */
