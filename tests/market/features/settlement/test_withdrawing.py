@@ -38,7 +38,7 @@ from tests.market.features.settlement.fills import (
 from tests.market.features.settlement.sides import correction
 from tests.market.market_world import CASH
 from tests.market.reading.queries import seen
-from tests.market.trading import TODAY, state
+from tests.market.trading import TODAY, marked, state
 
 B = ACCOUNTS["b"]
 
@@ -267,6 +267,17 @@ def test_only_a_participant_that_is_needed_refuses_the_requests_of_others(is_fai
     assert world.judged(keep(trade, by), by)[0] == verdict
     row = state(world, trade.id)
     assert (row.cancels, row.reason is IsoReason.CANI) == (left, bool(left))
+
+
+def test_the_firms_cancel_a_failing_report_without_its_venue_or_its_paying_agent():
+    world, trade = market(), report(units=UNITS + 1)
+    delivery, payment = trade.legs
+    send(world, trade := marked(replace(trade, legs=(delivery, replace(payment, taker=ACCOUNTS["agent"])))))
+    assert bought(world) == 0
+    send(world, cancellation(trade, "a"))
+    assert relation(world, trade) == "matched"
+    send(world, cancellation(trade, "b"))
+    assert relation(world, trade) == "cancelled"
 
 
 def test_a_linked_side_names_the_trade_to_keep():

@@ -197,7 +197,7 @@ def _sides_cancel(books: Books, block: BlockContext, trade: TradeId, row: Instru
 def _sides_of_failing_report(books: Books, block: BlockContext, trade: TradeId, row: InstructionRow) -> set[bytes]:
     """Return the accounts that can cancel a venue's failing trade without the venue; none for any other trade.
 
-    A venue that only takes a fee is no side.
+    A venue that only takes a fee is no side. Nor is a paying agent that only receives, since it cannot send a request.
     """
     if not block.has(Gate.SIDES_CANCEL_VENUE_TRADE):
         return set()
@@ -205,4 +205,6 @@ def _sides_of_failing_report(books: Books, block: BlockContext, trade: TradeId, 
         return set()
     legs = principal_legs(legs_of(books, trade))
     sides = {leg.giver for leg in legs} | {leg.taker for leg in legs if not same_party(books, leg.taker, row.by)}
+    if block.has(Gate.SIDES_CAN_BE_WITHDRAWN):
+        sides = {side for side in sides if books.row(AffirmationRow, affirmation_key(trade, side))}
     return sides if len(sides) > 1 else set()
