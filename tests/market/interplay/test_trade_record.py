@@ -216,12 +216,13 @@ def test_an_allocation_has_the_common_reference_that_only_the_buyer_gave():
     assert (allocate(world, block, 4, 3), bought(world)) == ("ok", 7)
 
 
-def test_an_allocation_of_an_otc_block_that_is_booked_as_otc_settles_once():
-    """These sides meet every condition of the guarantee, and say truthfully where the trade was made."""
-    world = founded()
-    send(world, block := otc(sale()), otc(purchase()))
+@pytest.mark.parametrize(("rules_version", "reference"), [(9, ""), (9, "T/1"), (10, "T/1")])
+def test_an_allocation_of_an_otc_block_that_is_booked_as_otc_settles_once(rules_version, reference):
+    """From rules version 10 on, a firm that has booked the block must give the allocation's reference."""
+    world = founded(rules_version=rules_version)
+    send(world, block := otc(sale(reference="T")), otc(purchase()))
     assert allocate(world, block, 4, 3) == "ok"
-    send(world, *map(otc, allocation_sides()))
+    send(world, *map(otc, allocation_sides(reference=reference)))
     assert bought(world) == 7
 
 
@@ -236,13 +237,14 @@ def test_one_trade_of_the_firms_replaces_one_allocation():
 
 
 @pytest.mark.parametrize("is_report_first", [True, False])
-def test_an_allocation_has_its_blocks_venue_in_either_order(is_report_first):
-    """A side that names the venue takes any of its trades with equal terms, also if the report came last."""
-    world = with_venue()
+@pytest.mark.parametrize(("rules_version", "expected"), [(9, "linked"), (10, "waiting")])
+def test_an_allocation_has_its_blocks_venue_in_either_order(rules_version, expected, is_report_first):
+    """A side that names the venue takes an equal allocation, until its firm's side of the block counts for that."""
+    world = with_venue(rules_version=rules_version)
     send(world, block := sale(reference="T"), purchase(reference="T"), *[venue_trade()] * is_report_first)
     allocate(world, block, 4, 3)
     send(world, *[venue_trade()] * (not is_report_first), *(sides := list(map(at_venue, allocation_sides()))))
-    assert [state_of(world, each) for each in sides] == ["linked", "linked"]
+    assert [state_of(world, each) for each in sides] == [expected] * 2
 
 
 def test_a_corrected_side_takes_its_hold_back_from_the_allocations():

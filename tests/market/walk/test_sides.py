@@ -73,7 +73,7 @@ def test_sides_among_disturbances_and_other_business(earlier_rules):
 @pytest.mark.parametrize("earlier_rules", [7, 8])
 def test_a_trust_limit_stops_a_link_beside_other_rows_of_credit(earlier_rules):
     tally = Tally()
-    play(49, tally, is_mixed=True, earlier_rules=earlier_rules)
+    play(46, tally, is_mixed=True, earlier_rules=earlier_rules)
     assert tally.others["sides: link stopped by a limit"]
 
 
@@ -87,7 +87,7 @@ def test_the_books_notice_a_link_that_is_refused_within_the_limits(monkeypatch):
 
     monkeypatch.setattr(placing, "link_side", refuse)
     with pytest.raises(AssertionError, match="conflicts with its own terms"):
-        play(49, Tally(), is_mixed=True, earlier_rules=8)
+        play(46, Tally(), is_mixed=True, earlier_rules=8)
 
 
 @pytest.mark.parametrize("finding", FAULTS)

@@ -20,6 +20,7 @@ import pytest
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.settlement.legs.charges import legs_to_fund
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides
 from p2pledger.market.features.settlement.queue.rows import QueueTurn
 from p2pledger.market.features.settlement.rows import (
@@ -46,6 +47,7 @@ from p2pledger.primitives.market.instructions import (
     Cancel,
     CorrectInstruction,
     Instruct,
+    KeepInstruction,
     Leg,
     LockInstruction,
     Origin,
@@ -227,8 +229,9 @@ class Walker:
                 ),
                 self.on_day,
                 self.correct,
+                lambda: self.on_one(KeepInstruction, ready=True),
             ),
-            weights=(9, 7, 6, 14, 5, 5, 6, 10, 5, 5, 3, 2, 1, 3, 3),
+            weights=(9, 7, 6, 14, 5, 5, 6, 10, 5, 5, 3, 2, 1, 3, 3, 3),
         )[0]()
 
     def step(self) -> None:
@@ -284,7 +287,7 @@ def look_through(world: World) -> None:
         assert (identifier in waiting) == bool(expects and row.matched is Matched.UNMATCHED)
         assert len(legs_of(books, identifier)) == row.legs_there
         if row.is_principal and row.is_locked and row.is_open:
-            for each in legs_of(books, identifier):
+            for each in legs_to_fund(legs_of(books, identifier)).values():  # Proceeds can pay a charge.
                 settling[each.asset, each.giver, identifier] += each.amount
         if row.settlement is Settlement.SETTLED:
             assert 0 < row.entry.height <= row.irrevocable.height <= row.final.height
@@ -315,7 +318,7 @@ WALKED = {kind.__name__ for kind in (*INSTRUCTION_OPERATIONS, *OFFER_OPERATIONS,
 def test_a_walk_of_everybody_doing_what_comes_to_mind() -> None:
     met: Counter[str] = Counter()
     operations: Counter[str] = Counter()
-    for seed in (1, 2):
+    for seed in (1, 2, 3):
         walker = Walker(seed)
         for step in range(STEPS):
             walker.step()
