@@ -18,9 +18,9 @@ from p2pledger.market.conditions.gridlock import usable_units
 from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.queue.listing import free_units_needed
-from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason
+from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, price_height
 from p2pledger.market.features.settlement.trade.obstacles import ObstacleKind, holders_of, obstacle_of
-from p2pledger.market.reading.indexes import is_complete, key_parts
+from p2pledger.market.reading.indexes import is_complete, key_parts, progress_of
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.reasons import MAY_BE_NEEDED_EARLIER, Reason
@@ -39,8 +39,15 @@ def require_earlier_trades_covered(books: Books, block: BlockContext, holdings: 
     if not holdings:
         return
     owed, has_read_all = earlier_deliveries(books, block, open_instructions(books, holdings), day)
-    if not has_read_all or not is_complete(books, OPEN_INSTRUCTIONS.gate) or is_short(books, block, holdings, owed):
+    if not has_read_all or _is_being_indexed(books, block) or is_short(books, block, holdings, owed):
         raise Refused(Reason.NOT_PERMITTED, MAY_BE_NEEDED_EARLIER)
+
+
+def _is_being_indexed(books: Books, block: BlockContext) -> bool:
+    """Return whether the index may lack open instructions. It has no progress until there is something to list."""
+    if progress_of(books, OPEN_INSTRUCTIONS.gate) is None:
+        return 1 < price_height(books) == block.height  # The indexing begins after the block of an upgrade.
+    return not is_complete(books, OPEN_INSTRUCTIONS.gate)
 
 
 def is_short(books: Books, block: BlockContext, holdings: Sequence[bytes], owed: Counter[bytes]) -> bool:
