@@ -743,7 +743,7 @@ def ring(count: int, *, last: int = 1) -> list[Leg]:
         ("bob", "carol", CASH),
         ("carol", "dave", SHARE),
         ("dave", "alice", OTHER_CASH),
-        ("alice", "dave", SHARE),
+        ("alice", "icbc", SHARE),
         ("icbc", "alice", BASE_CASH),
     )
     legs = [leg(*kinds[index % len(kinds)], 1) for index in range(count)]

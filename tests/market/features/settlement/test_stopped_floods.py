@@ -30,7 +30,7 @@ from tests.market.features.parties.customers import BROKER, open_sub, with_custo
 from tests.market.features.settlement.fails import ALICE, BOB, CAROL, CSDC, RULES, SSE, price, run
 from tests.market.features.settlement.queued import opened, settled
 from tests.market.market_world import BOND, CASH, SHARE, account, with_money
-from tests.market.trading import TODAY, at, dvp, instruct, leg, state
+from tests.market.trading import TODAY, at, dvp, instruct, leg, marked, state
 
 SIGNERS = "operator", "regulator", "court", "csdc", "sse", "issuer", "icbc", "broker", "alice", "bob", "carol"
 DEFERRED = 8
@@ -183,7 +183,7 @@ def test_the_core_finds_the_first_of_several_obstacles(seed):
         switch(lambda on: SetHolderRules(CSDC, SHARE, most_share_ppm=25_000 * on)),
         switch(lambda on: AllowPartial(BROKER, on)),
     ]
-    trades = [venue_trade([draw_leg() for _ in range(random.randint(1, 4))]) for _ in range(2 * COUNT)]
+    trades = [marked(venue_trade([draw_leg() for _ in range(random.randint(1, 4))])) for _ in range(2 * COUNT)]
     changes = [world.signed(start, *SIGNERS) for start, _ in random.sample(rules, random.randint(1, 4))]
     assert world.outcome([world.signed(trades, "sse"), *changes]).receipt(0).succeeded
     settled(world, until_ms=world.now_ms + 2)
