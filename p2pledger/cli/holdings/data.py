@@ -7,7 +7,7 @@ import re
 import sys
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import asdict, replace
+from dataclasses import replace
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
@@ -139,7 +139,7 @@ def export(
         if first and not first.strip().isdecimal() and chosen.first > chosen.last:
             raise InvalidInput(f"no block has been made at or after {first} yet", hint="Give a height", code="usage")
         settings: dict[str, Any] = {
-            **asdict(chosen),
+            **{name: getattr(chosen, name) for name in ("asset", "party", "key", "reader")},
             "first": chosen.first if first else None,
             "last": chosen.last if once else None,
             **({"every_s": every_s} if every_s else {}),
