@@ -195,13 +195,13 @@ class Reader:
         An open network gives no such right. Raises OutdatedRights if only an outdated state gives it.
         """
         entitled = (party for party, _ in entitled_to(self._books, account, asset))
-        is_entitled = self._knows_all_customers or any(map(self.signs_for, filter(None, (customer, *entitled))))
+        is_entitled = self.knows_all_customers or any(map(self.signs_for, filter(None, (customer, *entitled))))
         if is_entitled:
             self.require_current()
         return is_entitled
 
     @cached_property
-    def _knows_all_customers(self) -> bool:
+    def knows_all_customers(self) -> bool:
         return self.all_because == NODES or (
             not self.is_guest and any(is_supervisor(self._books, party) for party in self.parties())
         )
@@ -209,7 +209,7 @@ class Reader:
     def may_know_customer_in(self, table: int, key: bytes) -> bool:
         """Return False for a row that tells of a broker's customer whom the reader may not know."""
         if table == Table.HOLDER_SUMS:
-            return self._knows_all_customers
+            return self.knows_all_customers
         if table == Table.BENEFICIARIES:
             return self.looks_through(key[:32], key[32:48], key[48:])
         if not is_private_row(table, key):

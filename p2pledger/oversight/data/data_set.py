@@ -64,6 +64,8 @@ class Description:
     heights: dict[str, int] = field(default_factory=dict)
     filed: dict[str, int] = field(default_factory=dict)
     format: int = _FORMAT
+    has_customers: bool = False
+    """Whether ``party`` selects the sub-accounts of its customers too. Data sets before 0.8.0 lack this field."""
 
     def height_of(self, table: str) -> int:
         return self.heights.get(table, self.first - 1)
@@ -178,10 +180,13 @@ class DataSet:
         self.publish(_DESCRIPTION, _json(description))
 
     def add_manifest(self, table: str, of: Description) -> None:
-        if not self.destination.exists(path := f"{table}/{MANIFEST_FILE}"):
+        """Write a table's manifest. A party's is replaced, since an earlier release's lacks ``has_customers``."""
+        path = f"{table}/{MANIFEST_FILE}"
+        if of.party or not self.destination.exists(path):
             asset = of.asset if TABLES[table].is_history else ""
             block = of.planned_height, of.planned_block_id
-            self.publish(path, _json(Manifest(of.network_id, of.schema_version, asset, of.party, of.reader, *block)))
+            manifest = Manifest(of.network_id, of.schema_version, asset, of.party, of.reader, *block, of.has_customers)
+            self.publish(path, _json(manifest))
 
 
 def heights_in(name: str, table: str) -> tuple[int, int] | None:

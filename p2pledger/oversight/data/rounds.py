@@ -122,6 +122,15 @@ class Rounds:
         elif (index.block_at(height) or b"").hex() != self._description.planned_block_id:
             raise self._data_set.other_export(f"its block of height {height} is not in this index")
 
+    def _include_customers(self) -> None:
+        """Mark the data set as one with the rows of its party's customers. Refuse it if its files may lack some."""
+        description, height = self._description, self._description.planned_height
+        may_lack_rows = description.party and height and not description.has_customers
+        if may_lack_rows and any(self._source(height, height).customers_accounts(height)):
+            why = "an earlier release wrote it without the sub-accounts of the party's customers"
+            raise self._data_set.other_export(why)
+        self._description = replace(description, has_customers=True)
+
     def _recover(self) -> Iterator[Written]:
         """Read the progress from the destination, and rewrite any file whose interrupted upload may still commit."""
         data_set = self._data_set
@@ -129,6 +138,7 @@ class Rounds:
         staged = data_set.staged()
         self._description = self._describe()
         self._require_chain()
+        self._include_customers()
         data_set.save(self._description)
         for table in self._tables:
             data_set.add_manifest(table.name, self._description)

@@ -9,10 +9,16 @@ from math import inf
 import pytest
 
 from p2pledger.engine.directory.config import load_config
+from p2pledger.engine.ledger import proofs
+from p2pledger.market.conditions.holders import Merging
+from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data import source
 from p2pledger.oversight.data.checking import check_part
-from p2pledger.oversight.data.export import MANIFEST_FILE, export
+from p2pledger.oversight.data.data_set import DataSet
+from p2pledger.oversight.data.destination import Destination
+from p2pledger.oversight.data.export import MANIFEST_FILE, export, parts_in
+from p2pledger.oversight.data.rounds import Rounds
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.oversight.reports.exposure import exposures
@@ -214,6 +220,25 @@ def test_a_proof_shows_no_other_customer_as_the_neighbour_of_a_new_row(market, t
             rows_proved_to("bob")
 
 
+def test_a_proof_shows_no_page_of_the_index_of_shares_as_a_neighbour(market, tmp_path, monkeypatch):
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    market.do([Transfer(ALICE, BROKER, SHARE, 10)], "alice")
+    market.do([Allocate(BROKER, b"", DAVE, SHARE, 7)], "broker")
+    absent = proofs.prove(market.stage.version, Merging.table, Merging.key(bytes([SHARES.number]) * 32))
+    assert DAVE[:24] in absent
+    monkeypatch.setattr("p2pledger.oversight.reports.trail.proof._all_records", lambda *_: [("close", (absent,))])
+
+    def records_for(name):
+        options = {"config": load_config(tmp_path), "key": key(name).public_key, "session": name}
+        read = ReadContext(public.past, public.height, until_s=inf, **options).read
+        return list(records_of(public.past, read, subject_of(read.books, "party", [ALICE])))
+
+    with market.indexed(tmp_path) as public:
+        assert records_for("regulator")
+        with pytest.raises(InvalidInput, match="would reveal a broker's customer"):
+            records_for("alice")
+
+
 def test_a_brokers_export_has_its_customers_rows_and_an_earlier_one_without_them_verifies(market, tmp_path):
     market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
     market.do([hers := OpenSubAccount(BROKER, bytes(16), BOB)], "broker")
@@ -243,6 +268,36 @@ def test_a_brokers_export_has_its_customers_rows_and_an_earlier_one_without_them
             list(export(Source(past, of_broker), table, out, "csv"))
         [(part, _)] = export(Source(past, of_broker), table, tmp_path / "new", "csv")
         assert check_part(past, public.height, table, part) == f"all rows about {BROKER.hex()}"
+
+
+def test_a_brokers_followed_export_verifies_and_an_earlier_one_is_never_mixed_with_its_customers(market, tmp_path):
+    market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
+    without_customers, table = market.stage.height, TABLES["movements"]
+    market.do([hers := OpenSubAccount(BROKER, bytes(16), BOB)], "broker")
+    market.do([Transfer(ALICE, hers.id, SHARE, 10)], "alice")
+    market.wait(0)
+
+    def follow(out, last):
+        data_set = DataSet(Destination(str(out), None), "node")
+        data_set.claim(take_over=False)
+        list(Rounds(public.past, data_set, [table], Selection(0, 0, party=BROKER), None, 2**20, bool).catch_up(last))
+
+    def follow_as_last_release(out, last):
+        follow(out, last)
+        for path in out.rglob("*.json"):
+            values = json.loads(path.read_text())
+            values.pop("has_customers", None)
+            path.write_text(json.dumps(values))
+
+    with market.indexed(tmp_path) as public:
+        follow_as_last_release(tmp_path / "early", without_customers)
+        for out in tmp_path / "new", tmp_path / "early":
+            follow(out, public.height)
+            proved = {check_part(public.past, public.height, table, part) for part in parts_in(out, table, "parquet")}
+            assert proved == {f"all rows about {BROKER.hex()}"}
+        follow_as_last_release(tmp_path / "late", without_customers + 1)
+        with pytest.raises(InvalidInput, match="different export"):
+            follow(tmp_path / "late", public.height)
 
 
 def test_a_partys_trail_has_the_calls_and_entries_that_name_it(market, tmp_path):

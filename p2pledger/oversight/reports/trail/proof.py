@@ -30,7 +30,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
-from itertools import islice, starmap
+from itertools import islice
 from typing import IO, Final
 
 from p2pledger import core
@@ -47,11 +47,13 @@ from p2pledger.engine.ledger.finality import (
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.ledger.trade_records import TRADE_TABLES, read_through
+from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.history.marks import BOOKKEEPING
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.retired import retirement_of
 from p2pledger.market.reading.access import Reading
-from p2pledger.market.reading.readers import NODES
+from p2pledger.market.reading.indexes import IndexPage
+from p2pledger.market.reading.readers import NODES, Reader
 from p2pledger.market.rule import Refused
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.indexed import indexed_evidence, is_indexed, marked_heights
@@ -70,6 +72,8 @@ from p2pledger.primitives.kernels import MerkleTree
 _FORMAT: Final = 1
 _MAX_RECORD_BYTES: Final = 256 * 1024 * 1024
 _MAX_ITEMS: Final = 1 << 22
+_SHARE_PAGES: Final = IndexPage.prefix(bytes((SHARES.number,)))
+"""The key prefix of the pages of the index of shares, each of which may name the customers of several brokers."""
 _Record = tuple[Value, ...]
 _Place = tuple[int, bytes]
 _Prover = Callable[[int, bytes], bytes]
@@ -175,9 +179,15 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
     if not read.scope.reads_all:
         raise _not_entitled("this proof is available only to those who may read the whole ledger")
     for record in _all_records(past, read, subject, after):
-        if read.scope.all_because != NODES and not all(starmap(read.scope.may_know_customer_in, _revealed(record))):
+        if read.scope.all_because != NODES and not all(_may_see(read.scope, *row) for row in _revealed(record)):
             raise _not_entitled("this proof would reveal a broker's customer whom you may not know")
         yield record
+
+
+def _may_see(scope: Reader, table: int, key: bytes) -> bool:
+    if table == IndexPage.table and key.startswith(_SHARE_PAGES):
+        return scope.knows_all_customers
+    return scope.may_know_customer_in(table, key)
 
 
 def _not_entitled(what: str) -> InvalidInput:
