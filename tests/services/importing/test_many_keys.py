@@ -115,5 +115,6 @@ def test_the_default_sponsor_does_not_depend_on_the_number_of_keys(tmp_path, mon
         register("Bo;investor;GB;;")
         with Desk(cluster, tmp_path).ledger() as ledger:
             accounts = ledger.names().accounts
-            rows = (ledger.client.row(Party.table, accounts[name]).value for name in ("Ann", "Bo"))
+            final = dict(ledger.client.rows(Party.table).lines)  # `row` reads the certified state, which may lag.
+            rows = (final[accounts[name]] for name in ("Ann", "Bo"))
             assert [Party.decode(row).sponsor for row in rows] == [accounts["New depository"]] * 2

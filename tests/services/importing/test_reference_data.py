@@ -46,7 +46,7 @@ def load_twice(home, **tables):
 
 
 def description(cluster, code):
-    row = cluster.ledger().client.row(InstrumentRow.table, asset_id(f"{code}@CSDC")).value
+    row = dict(cluster.ledger().client.rows(InstrumentRow.table).lines).get(asset_id(f"{code}@CSDC"))
     return row and InstrumentRow.decode(row)
 
 
