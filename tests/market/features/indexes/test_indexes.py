@@ -57,7 +57,7 @@ def market(others):
     """Dave has one settled and one open trade, beside so many settled and so many open trades of others."""
     world = house(alice={BOND: 10**6}, bob={CASH: 10**8}, dave={SHARE: 100, BOND: 100}, carol={CASH: 10**6})
     world.witnessed = others < 100
-    trade(world, "dave", "carol", reference="mine")
+    trade(world, "dave", "carol", 20, 2_000, reference="mine")  # A venue may not report the same trade twice.
     add_trades(world, others)
     run(world)
     own = trade(world, "dave", "carol", reference="mine")
