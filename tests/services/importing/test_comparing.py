@@ -127,6 +127,20 @@ def test_positions_are_compared_at_the_end_of_a_date(tmp_path):
 
 
 @pytest.mark.slow
+def test_a_customers_name_is_refused_at_a_past_date_too(tmp_path):
+    with started(tmp_path, index=True) as cluster:
+        (desk := Desk(cluster, tmp_path)).run().check()
+        (parties := tmp_path / "customers.csv").write_text("name,roles,country,broker\nCarla,investor,DE,broker-1\n")
+        (holdings := tmp_path / "held.csv").write_text(f"party,instrument,quantity\nbroker-1/Carla,{BOND},30\n")
+        import_market_sync([parties, holdings], cluster.directory).check()
+        cluster.advance(timedelta(2))
+        [problem] = compare(desk, f"Carla;{BOND};30", at=str(TODAY + timedelta(1))).problems
+        assert "Write broker-1/Carla" in problem.cause
+        before = compare(desk, f"Carla;{BOND};30", at=str(TODAY - timedelta(1)))
+        assert breaks(before) == [("Carla", f"{BOND}@CCDC", 30, 0)]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("at", ["", str(TODAY + timedelta(1))])
 def test_a_closed_network_hides_the_positions_of_others(tmp_path, at):
     with started(tmp_path, index=bool(at)) as cluster:
