@@ -56,7 +56,7 @@ class _Decimals(Mapping[bytes, int]):
         self._books = books
 
     def __getitem__(self, asset: bytes) -> int:
-        row = self._books.asset(asset)
+        row = self._books.asset(asset) if len(asset) == 16 else None  # An amount may have no asset.
         if row is None:
             raise KeyError(asset)
         return row.decimals

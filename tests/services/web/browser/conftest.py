@@ -90,6 +90,20 @@ class Page:
         size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
         self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
 
+    def download(self, control: str, folder: Path) -> Path:
+        """Clicks the element of this selector, and returns the file that it saves in a new folder."""
+        folder.mkdir()
+        self.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(folder)})
+        self.run("document.querySelector(arguments[0]).click()", control)
+        [saved] = wait_until(lambda: [each for each in folder.glob("[!.]*") if each.suffix != ".crdownload"])
+        return saved
+
+    def faults(self) -> list[str]:
+        """The failures that the page shows, values that it has written wrongly, and new errors in the browser's log."""
+        shown = self.run("return [...document.querySelectorAll('.failure')].map((each) => each.innerText)")
+        logged = [entry["message"] for entry in self.logged("browser") if entry["level"] == "SEVERE"]
+        return [*shown, *re.findall(r"\bundefined\b|\bNaN\b|\[object", self.text("body")), *logged]
+
     def logged(self, kind: str) -> list[dict[str, Any]]:
         """What the browser has noted since it was last asked, except that a node on a busy machine was unhealthy."""
         return [each for each in self.driver.get_log(kind) if not _UNHEALTHY.match(each["message"])]
