@@ -20,7 +20,7 @@ from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.plots import Line, bars, plot
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.size.page import size_options, size_sections
-from p2pledger.lab.bench.stages import STAGES, stage_rows
+from p2pledger.lab.bench.stages import STAGE_ENDS, STAGES, stage_rows
 from p2pledger.lab.bench.tables import histogram_of, merge_histograms
 from p2pledger.lab.bench.tally import interval_s
 from p2pledger.lab.bench.year.summary import year_plots
@@ -91,7 +91,11 @@ def page(results: Results) -> str:
         title, clock = "p2pledger bench load", "Times are wall-clock times at the generators."
     if results.kind == "year":
         clock = "Blocks, views, reports and the comparison are measured in processor time."
-    opening = size_sections(results) if results.kind == "size" else f"<p>{escape(results.note)}. {clock}</p>{summary}"
+    opening = size_sections(results) if results.kind == "size" else f"<p>{escape(results.note)}. {clock}</p>"
+    if results.kind == "finality":  # Its summary has the details of the latency, so it follows the plots.
+        opening, comparison = _latency(results.rows) + opening, summary
+    elif results.kind != "size":
+        opening += summary
     arguments = _facts(size_options(results.arguments) if results.kind == "size" else results.arguments)
     if results.kind == "size":
         derived = {"manifest": results.arguments["network"], "copied_parameters": results.arguments["start"]}
@@ -106,6 +110,24 @@ def page(results: Results) -> str:
         f"<h2>Results</h2><div class='wide'>{_table(results.rows)}</div>{plots}{comparison}"
         f"<h2>Machine</h2>{_facts(asdict(results.machine))}"
         f"<h2>Arguments</h2>{arguments}</body></html>\n"
+    )
+
+
+def _latency(rows: Sequence[Mapping[str, Any]]) -> str:
+    """Render the headline of a finality result: the latency at each load, with any fault or reason to withhold it."""
+    names = ("arrivals", "committed_per_s", "p50_ms", "p99_ms", "withheld", *_SENTENCES)
+    names += tuple(f"{name}_{end}_ms" for name in ("p50", "p99") for end in ("low", "high"))
+    table = _table([{name: row[name] for name in names if name in row} for row in rows])
+    about = "The time from the moment at which a trade is due until its client knows that it is final."
+    return f"<h2>Latency</h2><p>{about}</p><div class='wide'>{table}</div>"
+
+
+def _stage_legend() -> str:
+    lines = "".join(f"<tr><td>{name}</td><td>{escape(end)}</td></tr>" for name, end in STAGE_ENDS.items())
+    return (
+        "<h2>Stages</h2><p>Each bar averages the trades near a percentile. A stage that overlaps an earlier one counts "
+        "as zero, so the stages add up to the latency.</p>"
+        f'<table class="facts"><tr><th>stage</th><th>ends when</th></tr>{lines}</table>'
     )
 
 
@@ -180,6 +202,8 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         ],
         log_y=True,
     )
+    if results.summary.get("stages"):
+        yield _stage_legend()
     for group, called in (("p50", "median"), ("p99", "99th percentile")):
         if stages := [row for row in results.summary.get("stages", ()) if row["near"] == group]:
             yield stages_plot(f"Where the time goes, for trades near the {called}", stages)
@@ -296,6 +320,7 @@ def _tune_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator
     confirming = [(name_of(run["plan"]["parameters"]), run) for run in runs if run["phase"] == "confirm"]
     if stages := [row for name in curves for row in stage_rows(name, (run for of, run in confirming if of == name))]:
         named = [{**row, "arrivals": f"{row['arrivals']}, {row['near']}"} for row in stages]
+        yield _stage_legend()
         yield stages_plot("Where the time goes in the confirming runs", named)
 
 

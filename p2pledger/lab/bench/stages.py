@@ -1,12 +1,4 @@
-"""Splits the latency of a trade into stages, from the traces of the nodes (``network/tracing.py``).
-
-    send       from the moment at which the trade is due, until the generator sends it
-    batch      until its node has admitted it and put it into a batch; retries after *busy* count here
-    propose    until a leader has made the block that orders this batch
-    vote       until the votes of a quorum are on their disks and leave (Simplex only)
-    execute    until its node has executed the block
-    finalise   until its node knows that the block is final
-    notify     until the client has the outcome
+"""Splits the latency of a trade into stages (``STAGE_ENDS``), from the traces of the nodes (``network/tracing.py``).
 
 A stage ends at its event, or with the stage before it if that is later. Work that overlaps an earlier stage therefore
 counts as zero, and the stages of each trade add up to its latency exactly. The spreading of a batch is no stage of its
@@ -38,7 +30,17 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import quorum_of
 
-STAGES: Final = ("send", "batch", "propose", "vote", "execute", "finalise", "notify")
+STAGE_ENDS: Final[Mapping[str, str]] = {
+    "send": "the generator sends the trade, counted from the moment at which it is due",
+    "batch": "the trade's node has admitted it and put it into a batch; retries after 'busy' count here",
+    "propose": "a leader has made the block that orders this batch",
+    "vote": "the votes of a quorum are on their disks and leave (Simplex only)",
+    "execute": "the trade's node has executed the block",
+    "finalise": "the trade's node knows that the block is final",
+    "notify": "the client has the outcome",
+}
+"""The stages in their order, each with the event that ends it."""
+STAGES: Final = tuple(STAGE_ENDS)
 GROUPS: Final[Mapping[str, tuple[float, float]]] = {"p50": (0.45, 0.55), "p99": (0.985, 0.995)}
 """The ranks by latency from which each group is drawn."""
 _MAX_GROUP_SIZE: Final = 100

@@ -19,6 +19,7 @@ from p2pledger.lab.bench.report import page, write_report
 from p2pledger.lab.bench.rerun import run_again
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Usage
+from p2pledger.lab.bench.stages import STAGES
 from p2pledger.primitives.errors import InvalidInput
 from tests.lab.bench.sample_results import MACHINE, results, run
 from tests.lab.bench.silent import Silent
@@ -128,6 +129,16 @@ def test_the_page_needs_no_network_no_script_and_no_light(tmp_path: Path) -> Non
     assert "stroke: var(--c0," in text
     assert text.count("<svg") == 4
     assert "fixed:1" in text
+
+
+def test_the_page_begins_with_the_latency_and_explains_its_stages(tmp_path: Path) -> None:
+    found = results(tmp_path / "r", run("fixed:1", [7.0] * 9))
+    stages = [{"arrivals": "fixed:1", "near": "p50", **{f"{name}_ms": 1.0 for name in STAGES}}]
+    found.finish(found.rows, {"stages": stages})
+    text = page(found)
+    assert re.findall("<h2>(.*?)</h2>", text)[:4] == ["Latency", "Results", "Stages", "Summary"]
+    assert re.search(r"median \(ms\).*<td>7\b", text.partition("<h2>Results")[0])
+    assert "<td>notify</td><td>the client has the outcome</td>" in text
 
 
 def test_names_that_come_from_outside_are_escaped(tmp_path: Path) -> None:
