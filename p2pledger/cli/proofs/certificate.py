@@ -27,7 +27,7 @@ def certificate(
 
     \b
     Examples: p2pledger proof certificate --height 7 --out block-7.final
-              p2pledger verify --certificate block-7.final
+              p2pledger proof verify block-7.final
     """
     from p2pledger.client.access.consortium import load_genesis, node_directory
     from p2pledger.client.access.institution import stored_nodes
@@ -81,14 +81,16 @@ def checked[Found](path: Path, check: Callable[[bytes], Found], schema: str, as_
         raise SystemExit(1) from None
 
 
-def check_file(path: Path, genesis_hash: TrustedGenesis, *, as_json: bool) -> None:
+def check_file(
+    path: Path, genesis_hash: TrustedGenesis, *, as_json: bool, schema: str = "p2pledger.verify.certificate/1"
+) -> None:
     """Print what a file proves. If it is invalid, print the reason and exit with code 1."""
     from p2pledger.engine.ledger.finality import check_finality
 
-    found = checked(path, lambda data: check_finality(data, genesis_hash), "p2pledger.verify.certificate/1", as_json)
+    found = checked(path, lambda data: check_finality(data, genesis_hash), schema, as_json)
     if as_json:
         values = {"file": str(path), "ok": True, "genesis_known": True, **_values(found)}
-        emit("p2pledger.verify.certificate/1", values)
+        emit(schema, values)
         return
     header, validators = found.header, found.validators
     print(f"block {header.id.hex()} is final")

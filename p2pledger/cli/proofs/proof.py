@@ -17,7 +17,7 @@ from p2pledger.cli.options import (
     NodeOption,
 )
 from p2pledger.cli.output import command, echo, emit
-from p2pledger.cli.proofs.certificate import checked, format_signers, read_proof, signer_fields
+from p2pledger.cli.proofs.certificate import check_file, checked, format_signers, read_proof, signer_fields
 from p2pledger.cli.shared.views import LookOption, read_view
 from p2pledger.primitives.errors import InvalidInput
 
@@ -163,7 +163,7 @@ def verify_proof(
     as_json: JsonOption = False,
     accept_block: AcceptBlockOption = None,
 ) -> None:
-    """Verify a proof of a holding or a record offline.
+    """Verify a proof of a holding, a record or a block offline.
 
     Exit code 1 if the proof is invalid, or if --amount is not unencumbered.
 
@@ -171,15 +171,21 @@ def verify_proof(
     Example: p2pledger proof verify holding.proof --amount 500 --genesis HASH
     """
     from p2pledger.cli.proofs.verify import known_genesis
+    from p2pledger.engine.ledger.finality import is_finality_proof
     from p2pledger.market.proofs.holding_proof import check_holding
     from p2pledger.market.proofs.record_proof import check_record, is_record_proof
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import parse_amount
 
     known = known_genesis(genesis, directory, accept_block)
-    if is_record_proof(read_proof(path)):
-        if amount:
-            raise InvalidInput(f"{path} proves a record, not a holding", hint="Leave out --amount", code="usage")
+    content = read_proof(path)
+    subject = "record" if is_record_proof(content) else "block" if is_finality_proof(content) else "holding"
+    if amount and subject != "holding":
+        raise InvalidInput(f"{path} proves a {subject}, not a holding", hint="Leave out --amount", code="usage")
+    if subject == "block":
+        check_file(path, known, as_json=as_json, schema="p2pledger.proof.verify/1")
+        return
+    if subject == "record":
         proved = checked(path, lambda data: check_record(data, known), "p2pledger.proof.verify/1", as_json)
         about = {"file": str(path), "ok": True, "genesis_known": True}
         _print_record("p2pledger.proof.verify/1", proved, about, as_json)

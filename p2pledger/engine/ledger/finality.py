@@ -219,6 +219,15 @@ class Finality:
     """The signers whose names only a proof file states. A block's hash covers their keys, but not their names."""
 
 
+def is_finality_proof(data: bytes) -> bool:
+    """Return whether a file has the shape of a finality proof, and so is no proof of a holding or a record."""
+    try:
+        FinalityProof.decode(data)
+    except PeerFault:
+        return False
+    return True
+
+
 def build_validator_proof(
     version: core.Version, headers: Sequence[Header], certificate: Certificate
 ) -> ValidatorSetProof:
