@@ -89,7 +89,8 @@ def up(
         ),
     ] = None,
     explorer_port: Annotated[
-        int, typer.Option("--explorer-port", min=0, max=65_535, help="The explorer's port; 0 picks a free one.")
+        int,
+        typer.Option("--explorer-port", min=0, max=65_535, help="The explorer's port; 0: the last one, or a free one."),
     ] = 0,
     settings: SetOption = None,
     start: Annotated[

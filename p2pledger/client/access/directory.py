@@ -12,6 +12,7 @@
     rscoin/              RSCoin wallets and receipts, and the central bank's notes
     control.sock         the socket of the process that runs the cluster
     explorer.address     the explorer's address; its log is explorer.log
+    explorer.port        the explorer's last port, which the next start takes again
     lock                 locked while the cluster runs
 
 A process id alone proves nothing: it may have been reused. So a process is identified by its id *and* its start time.

@@ -21,6 +21,7 @@ from p2pledger.engine.server.hosting.children import end_child, module_command, 
 from p2pledger.primitives.errors import InvalidInput
 
 _ADDRESS_FILE: Final = "explorer.address"
+_PORT_FILE: Final = "explorer.port"
 _LOG_FILE: Final = "explorer.log"
 _PAUSE_S: Final = 1.0
 _BACKLOG: Final = 1_024
@@ -66,7 +67,8 @@ async def explorer_beside(directory: Path, *, port: int = 0, is_wanted: bool = T
     if folder is None:
         yield ""
         return
-    with listening_on("127.0.0.1", port) as listener:
+    with listening_on("127.0.0.1", port) if port else _listen_as_before(directory) as listener:
+        (directory / _PORT_FILE).write_text(f"{listener.getsockname()[1]}\n", encoding="ascii")
         address = f"http://127.0.0.1:{listener.getsockname()[1]}/"
         (directory / _ADDRESS_FILE).write_text(f"{address}\n", encoding="ascii")
         try:
@@ -76,6 +78,13 @@ async def explorer_beside(directory: Path, *, port: int = 0, is_wanted: bool = T
                 nursery.cancel_scope.cancel()
         finally:
             (directory / _ADDRESS_FILE).unlink(missing_ok=True)
+
+
+def _listen_as_before(directory: Path) -> socket.socket:
+    """Listen on the port of the cluster's last run, so that open pages and bookmarks work. Else take a free one."""
+    with suppress(OSError, ValueError, OverflowError, InvalidInput):
+        return listening_on("127.0.0.1", int((directory / _PORT_FILE).read_text(encoding="ascii")))
+    return listening_on("127.0.0.1", 0)
 
 
 async def _keep(folder: Path, listener: socket.socket, log: Path) -> None:

@@ -4,9 +4,11 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -31,6 +33,18 @@ def test_cluster_up_prints_an_address_that_answers_until_it_is_down(tmp_path: Pa
         cluster("down")
     with pytest.raises(ConnectionRefusedError):
         Web(address).ask("/")
+    try:
+        assert f"explorer: {address}" in cluster("up", "--detach").stderr
+    finally:
+        cluster("down")
+    with socket.create_server(("127.0.0.1", urlsplit(address).port)):
+        try:
+            assert re.findall(r"^explorer: (.*)$", cluster("up", "--detach").stderr, re.MULTILINE) not in (
+                [],
+                [address],
+            )
+        finally:
+            cluster("down")
 
 
 def test_the_demonstration_does_too() -> None:
