@@ -115,8 +115,8 @@ def page(results: Results) -> str:
 
 def _latency(rows: Sequence[Mapping[str, Any]]) -> str:
     """Render the headline of a finality result: the latency at each load, with any fault or reason to withhold it."""
-    names = ("arrivals", "committed_per_s", "p50_ms", "p99_ms", "withheld", *_SENTENCES)
-    names += tuple(f"{name}_{end}_ms" for name in ("p50", "p99") for end in ("low", "high"))
+    names = ["arrivals", "committed_per_s", "p50_ms", "p99_ms", "withheld", *_SENTENCES]
+    names += [f"{name}_{end}_ms" for name in ("p50", "p99") for end in ("low", "high")]
     table = _table([{name: row[name] for name in names if name in row} for row in rows])
     about = "The time from the moment at which a trade is due until its client knows that it is final."
     return f"<h2>Latency</h2><p>{about}</p><div class='wide'>{table}</div>"

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import quote, unquote
 
+import trio
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import JSONResponse, Response
+from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.routing import BaseRoute, Match, Mount, Route, Router
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
@@ -63,6 +65,8 @@ from p2pledger.services.web.resources import Resource, views
 from p2pledger.services.web.tokens import Token, read_token
 
 STATIC: Final = Path(__file__).parent / "static"
+_NAMES_WITHIN_S: Final = 2.0
+"""How long a health check waits to learn the reader's rights."""
 RESOURCES: Final = (
     *submitting.RESOURCES,  # Routes are tried in order, and these are the busiest.
     *drafts.RESOURCES,
@@ -93,6 +97,19 @@ RESOURCES: Final = (
     *proofs.RESOURCES,
     *views(),
 )
+
+
+def _page_for(request: Request) -> str:
+    """Return the explorer's address for an unknown path that a browser has opened; empty for other requests.
+
+    ``/block/5`` becomes ``/?block=5``. The explorer shows that page, or says that there is none.
+    """
+    prefix = request.scope.get("app_root_path", request.scope["root_path"])
+    path = request.scope["path"].removeprefix(prefix)
+    if "text/html" not in request.headers.get("accept", "") or path.startswith(f"{API}/"):
+        return ""
+    page, _, subject = unquote(path).strip("/").partition("/")
+    return f"{prefix}/?{quote(page, '')}={quote(subject, '@')}".removesuffix("=")
 
 
 def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, *, at_once: int) -> ASGIApp:
@@ -157,9 +174,13 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         return await respond(request, token, client)
 
     async def health(request: Request) -> Response:
-        """Report the node's health. It needs no token, so it names no validator and no block."""
+        """Report the node's health. It needs no token, but names missing validators only to readers who may know."""
         is_healthy, state = await desk.health()
-        values = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
+        values: dict[str, Any] = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
+        if unheard := desk.unheard:
+            details = next(one for one in RESOURCES if one.path == "/validators/health")
+            with trio.move_on_after(_NAMES_WITHIN_S), suppress(P2PLedgerError):
+                values["unheard"] = await answers.read_state(details, request, token_of(request), lambda _: unheard)
         return JSONResponse(values, 200 if is_healthy else 503, {"Cache-Control": "no-store"})
 
     async def declared(request: Request) -> Response:
@@ -173,6 +194,8 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     resources.append(Route("/application/live", partial(stream, live.stream_application)))
 
     async def problem(request: Request, error: Exception) -> Response:
+        if isinstance(error, HTTPException) and error.status_code == 404 and (page := _page_for(request)):
+            return RedirectResponse(page, 303)
         if isinstance(error, HTTPException) and error.status_code == 405:
             # The router knows only the first route of a path, and its refusal also stands for OPTIONS.
             is_api = request.scope["root_path"] != request.scope.get("app_root_path", "")

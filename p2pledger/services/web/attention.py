@@ -17,6 +17,7 @@ from typing import Annotated, Final
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.market.conditions.markets import MarketRow, Member
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.features.contracts.indexes import OPEN_CONTRACTS, WAITING_MARGINS
 from p2pledger.market.features.contracts.rows import ContractStatus, require_contract
 from p2pledger.market.features.corporate_actions.indexes import WAITING_BONDS
@@ -43,6 +44,7 @@ from p2pledger.market.features.settlement.views.firm_sides import further_refere
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.selection import hindered_task_keys
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.index.unsettled import IN_TIME
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -121,6 +123,14 @@ class Attention:
 type _Own = set[bytes] | None
 """The reader's accounts; None if the reader may read everything."""
 type _Items = Iterator[AttentionItem]
+
+
+def _market_stop(context: ReadContext, own: _Own) -> _Items:
+    stop = current_stop(context.read.books)
+    if stop and (row := context.read.books.row(OrderRow, stop.order)) and row.stands_at(context.time_ms):
+        yield AttentionItem(
+            "order", stop.order.hex(), counterparty=row.authority, since_ms=stop.began_ms, deadline_ms=stop.until_ms
+        )
 
 
 def _defaults(context: ReadContext, own: _Own) -> _Items:
@@ -330,6 +340,7 @@ def _byzantine_validators(context: ReadContext, own: _Own) -> _Items:
 
 
 KINDS: Final[Mapping[str, tuple[str, Callable[[ReadContext, _Own], _Items]]]] = {
+    "market_stop": ("critical", _market_stop),
     "default": ("critical", _defaults),
     "loss": ("critical", _losses),
     "quarantine": ("critical", _quarantines),

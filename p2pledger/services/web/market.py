@@ -8,10 +8,14 @@ from typing import Annotated, Final
 
 from p2pledger.engine.ledger.tables import Asset, Holding, Table
 from p2pledger.market.conditions.instruments import InstrumentRow, circulating
+from p2pledger.market.conditions.money import Money
 from p2pledger.market.features.instruments.face_values import FaceValueRow
+from p2pledger.market.features.orders.indexes import ORDERS_NAMING
 from p2pledger.market.overview.directory import page_of_parties
 from p2pledger.market.reading.frozen import frozen_amount
+from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.schema.field_types import AssetName
@@ -25,7 +29,11 @@ AfterAsset = Annotated[AssetName, OPTIONAL]
 
 @dataclass(frozen=True, slots=True)
 class InstrumentLine:
-    """An instrument in a register, or a money. ``outstanding`` is the total held in this register."""
+    """An instrument in a register, or a money. ``outstanding`` is the total held in this register.
+
+    ``is_frozen``: a regulatory order freezes the units of all holders, or stops the market. Neither that nor a money's
+    quarantine changes the ``status``.
+    """
 
     asset: bytes
     kind: AssetKind
@@ -36,6 +44,8 @@ class InstrumentLine:
     redeemed: int
     outstanding: int
     status: str
+    is_quarantined: bool
+    is_frozen: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,23 +128,33 @@ class Parties:
     next: bytes
 
 
-def _instrument(context: ReadContext, asset: bytes, row: Asset) -> InstrumentLine:
+def _frozen_assets(context: ReadContext) -> set[bytes]:
+    """Return the assets under a freeze of all holders; a market stop's is empty. Everybody may read these orders."""
+    orders = (row for _, row in context.read.indexed(ORDERS_NAMING, {EVERYBODY}))
+    return {row.asset for row in orders if row.power is Power.FREEZE and row.stands_at(context.time_ms)}
+
+
+def _instrument(context: ReadContext, asset: bytes, row: Asset, frozen: set[bytes]) -> InstrumentLine:
     reported = context.read.books.row(InstrumentRow, asset)
     status = "active" if reported is None else reported.status.name.lower()
     amounts = row.issued, row.redeemed, circulating(context.read.books, asset)
-    return InstrumentLine(asset, row.kind, row.name, row.issuer, row.decimals, *amounts, status)
+    money = context.read.books.row(Money, asset) if row.kind is AssetKind.MONEY else None
+    states = status, money is not None and bool(money.quarantined_ms), not frozen.isdisjoint((asset, b""))
+    return InstrumentLine(asset, row.kind, row.name, row.issuer, row.decimals, *amounts, *states)
 
 
 def instruments(context: ReadContext, after: AfterAsset = b"", limit: Limit = 100) -> Instruments:
     """All instruments and monies, by register entry."""
     found = list(islice(context.read.books.rows(Asset, after=after or None), limit + 1))
-    lines = tuple([_instrument(context, asset, row) for asset, row in found[:limit]])
+    frozen = _frozen_assets(context)
+    lines = tuple([_instrument(context, asset, row, frozen) for asset, row in found[:limit]])
     return Instruments(lines, lines[-1].asset if len(found) > limit else b"")
 
 
 def instrument(context: ReadContext, asset: AssetName) -> InstrumentAnswer:
     """One instrument, with its reference data."""
-    line, reported = _instrument(context, asset, context.asset(asset)), context.read.books.row(InstrumentRow, asset)
+    line = _instrument(context, asset, context.asset(asset), _frozen_assets(context))
+    reported = context.read.books.row(InstrumentRow, asset)
     face = context.read.books.row(FaceValueRow, FaceValueRow.key(asset))
     face_value = price_text(face.face_value) if face and face.face_value else ""
     if reported is None:

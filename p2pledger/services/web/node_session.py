@@ -143,8 +143,9 @@ class Desk:
             if self._health_s < asked_s - _HEALTH_S:
                 self._health, self.unheard, self.last_report = (False, NO_ANSWER), (), None
                 with trio.move_on_after(_TIMEOUT_S), suppress(P2PLedgerError):
-                    health = self.last_report = await health_of(await self.client())
-                    self._health, self.unheard = (health.is_healthy, health.state), health.unheard
+                    if (client := await self.client_if_running()) is not None:
+                        health = self.last_report = await health_of(client)
+                        self._health, self.unheard = (health.is_healthy, health.state), health.unheard
                 self._health_s = trio.current_time()
             return self._health
 

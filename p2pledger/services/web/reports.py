@@ -109,20 +109,24 @@ def feed(
     venue: MaybeAccount = b"",
     party: MaybeAccount = b"",
     first: Word = "",
+    last: Word = "",
     after: Word = "",
     limit: Limit = 100,
 ) -> Feed:
-    """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register."""
-    cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{context.height}-0")
+    """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register.
+
+    ``first`` and ``last`` are each a height, a time or a date, and both are inclusive.
+    """
+    before, until = period_of(context.past, first, last)
+    until = min(until, context.height)
+    cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{until}-0")
     if cursor is None:
         raise InvalidInput(
             f"{after!r} is not a cursor", hint="Use the value of 'next' from the previous page", code="bad_cursor"
         )
-    top, seen = min(int(cursor[1]), context.height), int(cursor[2])
+    top, seen = min(int(cursor[1]), until), int(cursor[2])
     wanted = {"asset": _assets(context, asset), "venue": venue, "party": party}
-    found = trades(
-        context.past, context.reading(top), _before(context, first), newest_first=True, has_labels=True, **wanted
-    )
+    found = trades(context.past, context.reading(top), before, newest_first=True, has_labels=True, **wanted)
     numbered = (pair for _, those in groupby(found, lambda trade: trade.height) for pair in enumerate(those))
     page = list(islice((pair for pair in numbered if pair[1].height < top or pair[0] >= seen), limit + 1))
     further = f"{page[-1][1].height}-{page[-1][0]}" if len(page) > limit else ""

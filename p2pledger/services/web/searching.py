@@ -14,11 +14,16 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Asset, Party
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.orders import OrderRow
-from p2pledger.market.features.exchange.rows import BookRow
+from p2pledger.market.conditions.programs import ProgramRow
+from p2pledger.market.conditions.retired import day_key
+from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder
+from p2pledger.market.features.exchange.views import may_read_trading_order
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index.identifiers import past_identifiers
 from p2pledger.market.index.record_proofs import may_read_record
 from p2pledger.market.overview.directory import similar_parties, unfiltered
+from p2pledger.market.overview.identifiers import whole_bytes
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
@@ -31,7 +36,12 @@ from p2pledger.services.web.resources import Resource, read
 _LIMIT: Final = 20
 """The maximum number of results."""
 _MAX_COMPARED: Final = 20_000
-"""The maximum number of instruments, markets and books, and of references, that are compared for a suggestion."""
+"""The maximum number of instruments, markets and books, and of references, that are compared for a suggestion.
+
+It also limits the open trading orders, and each day's finished ones, that are searched for a reference.
+"""
+_LISTED_KINDS: Final = ("action", "book", "campaign", "crossing", "offering", "posting", "proposal", "sale", "vote")
+"""The kinds of record that only the view ``identifiers`` finds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +49,9 @@ class Found:
     """One search result.
 
     ``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market, book,
-    trading_order, program or (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request
-    that height, because a later record has the same identifier.
+    trading_order, program, (retired) record, action, campaign, crossing, offering, posting, proposal, sale or vote.
+    ``id`` identifies it in its own resource; for an action, it is the asset. Unless ``at`` is 0, request that height,
+    because a later record has the same identifier.
     """
 
     kind: str
@@ -71,6 +82,7 @@ def _found(context: ReadContext, text: str) -> Iterator[Found]:
         yield _block(context, int(text))
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         yield from _identified(context, bytes.fromhex(text))
+        yield from _listed(context, text)
         return
     folded = _folded(text)
     for one in _named(context):
@@ -86,6 +98,9 @@ def _found(context: ReadContext, text: str) -> Iterator[Found]:
                 yield _instruction(context, line)
     yield from (_instruction(context, line, at) for line, at in _retired(context, text))
     yield from _records(context, text)
+    yield from _trading_orders(context, text)
+    if cited := re.fullmatch("[a-z ]+ ([0-9a-f]{8,64})", text):  # As sentences cite a record: "order 1f0c22d7".
+        yield from _found(context, cited[1])
 
 
 def _records(context: ReadContext, text: str) -> Iterator[Found]:
@@ -97,12 +112,42 @@ def _records(context: ReadContext, text: str) -> Iterator[Found]:
         kinds = "account", "contract", "order", "repo", "trading_order"
         lines += [line for kind in kinds for line in context.view("identifiers", kind, text).lines]
         index, finals = context.past.index, context.past.finals
-        for kind in "transaction", "trading_order":
+        for kind in "block", "transaction", "trading_order":
             lines += islice(
                 past_identifiers(index, finals, context.reading, kind, text.lower(), context.height), _LIMIT
             )
+        yield from _listed(context, text)
+        yield from _programs(context, text.lower())
     for line in lines:
         yield from _identified(context, line.id)
+
+
+def _listed(context: ReadContext, digits: str) -> Iterator[Found]:
+    """Yield the records of ``_LISTED_KINDS`` whose identifiers begin with these digits."""
+    for kind in _LISTED_KINDS:
+        for line in context.view("identifiers", kind, digits).lines:
+            name = {"action": line.detail, "proposal": str(line.number)}.get(kind, line.id.hex())
+            yield Found(kind, name, f"{kind} {line.id.hex()[:16]}", line.detail)
+
+
+def _programs(context: ReadContext, digits: str) -> Iterator[Found]:
+    """Yield the readable programs whose identifiers begin with these digits."""
+    for key, _ in islice(context.read.books.rows(ProgramRow, ProgramRow.prefix(whole_bytes(digits))), _LIMIT):
+        if (program := key[1:33]).hex().startswith(digits) and context.has("program", program):
+            yield from _identified(context, program)
+
+
+def _trading_orders(context: ReadContext, reference: str) -> Iterator[Found]:
+    """Yield the readable trading orders in the state that have this reference. No index lists them by reference."""
+    wanted = encode(reference)
+    ranges: dict[bytes, type[OpenOrder | FinishedOrder]] = {OpenOrder.prefix(): OpenOrder}
+    ranges |= {FinishedOrder.prefix(day_key(context.time_ms, days)): FinishedOrder for days in (0, 1)}
+    for prefix, kind in ranges.items():
+        for key, data in islice(queries.rows(context.read.version, kind.table, prefix), _MAX_COMPARED):
+            if wanted in data and (order := kind.decode(data).order).reference == reference:
+                if may_read_trading_order(context.read, order):
+                    identifier = key[len(prefix) :][:32]
+                    yield Found("trading_order", identifier.hex(), reference, context.read.called(order.account))
 
 
 def _retired(context: ReadContext, text: str) -> list[tuple[InstructionLine, int]]:

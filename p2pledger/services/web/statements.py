@@ -14,10 +14,12 @@ import trio
 from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.client.api.reading.account_statement import SHARE_BUCKET, Balance, Line, account_statement
 from p2pledger.market.index.runs import NEWEST
+from p2pledger.oversight.reports.period import period_of
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.schemas import OPTIONAL, within
+from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.read_context import ANSWER_S, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, do
@@ -46,14 +48,15 @@ class StatementAnswer:
 async def statement(
     errand: Errand,
     who: Account,
-    first: Annotated[str, within(1, 20)],
-    last: Annotated[str, within(0, 20)] = "",
+    first: Annotated[str, within(1, 40)],
+    last: Annotated[str, within(0, 40)] = "",
     asset: Annotated[AssetName, OPTIONAL] = b"",
     after: Annotated[int, within(0, 2**62)] = 0,
     limit: Annotated[int, within(0, 1_000)] = 0,
 ) -> StatementAnswer:
     """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now.
 
+    Days follow the calendars of the registers. For another time zone, give times instead.
     With ``limit``, it comes in pages. Each is the statement of some whole blocks, and ends once the party has had that
     many events.
     """
@@ -69,18 +72,23 @@ async def statement(
         return not allowed.isdisjoint(accounts)
 
     following = 0
+    heights: tuple[int, int] | None = None
 
     async def choose_part(opening: int, closing: int) -> tuple[int, int]:
         nonlocal following
+        opening, closing = heights or (opening, closing)
         start = min(max(opening, after), closing)
         end = await errand.read_state(partial(_end_of_page, allowed, start, limit)) if limit else closing
         following = end if end < closing else 0
         return start, min(end, closing)
 
     allowed = await errand.read_state(readable)
+    if ":" in first + last:
+        heights, first = await errand.read_state(partial(_timed_period, first, last))
+        last = ""
     client = await errand.desk.client()
     with trio.move_on_after(ANSWER_S):
-        name, chooser = asset_text(asset) if asset else "", choose_part if after or limit else None
+        name, chooser = asset_text(asset) if asset else "", choose_part if after or limit or heights else None
         making = account_statement(client, who, first, last, asset=name, choose_part=chooser)
         async with errand.desk.long_work, making as made:
             owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
@@ -103,6 +111,13 @@ async def statement(
     )
     hint = f"{narrower}. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MAX_LINES:,} lines, or takes too long", hint=hint)
+
+
+def _timed_period(first: str, last: str, context: ReadContext) -> tuple[tuple[int, int], str]:
+    """Return the heights that open and close a period, and a day that begins before it in every calendar."""
+    heights = period_of(context.past, first, last)
+    next_ms = context.past.index.time_at(min(heights[0] + 1, context.height)) or 0
+    return heights, day_text(next_ms // DAY_MS - 1)
 
 
 def _end_of_page(accounts: frozenset[bytes], after: int, limit: int, context: ReadContext) -> int:

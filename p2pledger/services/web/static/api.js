@@ -23,6 +23,9 @@ function target(path, parameters = {}) {
 export const token = () => sessionStorage.getItem("token") ?? "";
 export const setToken = (text) => sessionStorage.setItem("token", text.trim());
 
+/** The headers that say who reads. */
+export const credentials = () => (token() ? { Authorization: `Bearer ${token()}` } : {});
+
 /** The link that `node web` prints has its token in the fragment, which a browser sends to no server. */
 export function takeTokenFromLink() {
   const found = /^#token=([\w-]+)$/.exec(location.hash);
@@ -35,10 +38,9 @@ export function takeTokenFromLink() {
 export const markStale = (isStale) => document.body.toggleAttribute("data-stale", isStale);
 
 async function answer(path, parameters, { headers = {}, ...options } = {}) {
-  const allowed = token() ? { ...headers, Authorization: `Bearer ${token()}` } : headers;
   let response;
   try {
-    response = await fetch(target(path, parameters), { ...options, headers: allowed });
+    response = await fetch(target(path, parameters), { ...options, headers: { ...headers, ...credentials() } });
   } catch (error) {
     if (error.name === "AbortError") throw error;
     throw new Problem({ code: "no_connection", detail: "" });

@@ -123,7 +123,7 @@ function drawFrame(status) {
     h("header", { class: "masthead" },
       h("a", { class: "brand", href: address("overview") }, h("img", { src: "icon.svg", alt: "p2pledger" }), h("span", {}, "p2pledger")),
       searchForm(parameters.get("search")),
-      h("div", { class: "live", role: "status" }, h("span", { class: "on" }, t("live.on")), h("span", { class: "lost" }, t("live.lost"))),
+      h("div", { class: "live", role: "status" }, h("span", { class: "on" }, t("live.on")), h("span", { class: "behind" }, t("live.behind")), h("span", { class: "lost" }, t("live.lost"))),
       h("div", { class: "switches" }, momentSwitch(), languageSwitch(), themeSwitch(), readerSwitch(status))),
     status?.is_guest ? guestNavigation(page, status.reader) : navigation(page),
     healthBanner(),

@@ -34,9 +34,11 @@ export function show(element, ...children) {
   return element;
 }
 
-/** The same for what changes by itself: nothing is touched where all is as it was, and the keyboard keeps its place. */
+/** The same for what changes by itself: nothing is touched where all is as it was, and the keyboard and open details keep their place. */
 export function renew(element, ...children) {
   const fresh = show(element.cloneNode(), children);
+  const details = element.querySelectorAll("details");
+  fresh.querySelectorAll("details").forEach((each, place) => { each.open = details[place]?.open ?? each.open; });
   if (fresh.isEqualNode(element)) return;
   const stops = () => [...element.querySelectorAll("a, button")];
   const place = stops().indexOf(document.activeElement);

@@ -7,15 +7,20 @@ import { markStale, stream } from "./api.js";
 const blocks = new EventTarget();
 let listeners = 0;
 let running = null;
+/** The refreshes whose last attempt has failed. While there is one, the frame does not say "Live". */
+const failing = new Set();
 
 const pause = (milliseconds) => new Promise((done) => setTimeout(done, milliseconds));
+
+/** Makes all live parts read again: something may have changed that no block has reported. */
+export const announceChange = () => blocks.dispatchEvent(new CustomEvent("block"));
 
 async function read(signal) {
   while (!signal.aborted) {
     try {
       const reader = (await stream("live", signal)).pipeThrough(new TextDecoderStream()).getReader();
       document.body.dataset.live = "on";
-      blocks.dispatchEvent(new CustomEvent("block")); // Some may have been missed.
+      announceChange(); // Blocks may have been missed.
       for (let unread = "", chunk; !(chunk = await reader.read()).done;) {
         const events = (unread + chunk.value).split("\n\n");
         unread = events.pop();
@@ -23,7 +28,7 @@ async function read(signal) {
           if (event.startsWith("event: stale\n")) markStale(true);
           if (event.startsWith("event: current\n")) {
             markStale(false);
-            blocks.dispatchEvent(new CustomEvent("block"));
+            announceChange();
           }
         }
         for (const event of events.filter((each) => each.startsWith("event: block\n"))) {
@@ -58,10 +63,20 @@ export function follow(signal, tell) {
   adjust();
 }
 
-/** Calls `refresh` after new blocks: at most every two seconds, and more rarely where the server takes long. */
-export function keepFresh(signal, refresh) {
+function markFailing(refresh, isFailing) {
+  failing[isFailing ? "add" : "delete"](refresh);
+  document.body.toggleAttribute("data-behind", failing.size > 0);
+}
+
+/**
+ * Calls `refresh` after new blocks: at most every two seconds, and more rarely where the server takes long.
+ *
+ * pollMs  also calls it at this interval, for what changes without a block, such as drafts and latencies
+ */
+export function keepFresh(signal, refresh, { pollMs = 0 } = {}) {
+  if (signal.aborted || at()) return;
   let [isStale, isBusy] = [false, false];
-  follow(signal, async () => {
+  const update = async () => {
     isStale = true;
     if (isBusy) return;
     isBusy = true;
@@ -69,9 +84,17 @@ export function keepFresh(signal, refresh) {
     while (isStale && !signal.aborted) {
       isStale = false;
       const started = performance.now();
-      await refresh().catch(() => { isStale = true; });
+      const hasFailed = await refresh().then(() => false, () => true);
+      isStale ||= hasFailed;
+      markFailing(refresh, hasFailed && !signal.aborted);
       await pause(Math.max(2000, 10 * (performance.now() - started)));
     }
     isBusy = false;
+  };
+  follow(signal, update);
+  const timer = pollMs && setInterval(() => document.hidden || update(), pollMs);
+  signal.addEventListener("abort", () => {
+    clearInterval(timer);
+    markFailing(refresh, false);
   });
 }

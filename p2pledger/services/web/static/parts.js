@@ -2,6 +2,7 @@
 
 import { go, here, reload } from "./address.js";
 import { get, setToken } from "./api.js";
+import { csvOf } from "./csv.js";
 import { h, renew, show } from "./dom.js";
 import { canSign, signIn, signOut } from "./keys.js";
 import { keepFresh } from "./live.js";
@@ -16,6 +17,11 @@ export function heading(kind, title, ...beside) {
 }
 
 const PATIENCE_MS = 1000;
+const POLL_MS = 10_000;
+const MAX_DOWNLOAD_ROWS = 10_000;
+
+/** A table's element -> `{arrangement, arrange}`, which read and set how its reader has sorted and unfolded it. */
+const tables = new WeakMap();
 
 /** What an answer says, whichever block it is of. */
 const gist = (answer) => JSON.stringify(answer, (name, value) => (name === "at" ? undefined : name === "next" ? Boolean(value) : value));
@@ -26,12 +32,26 @@ export function following(signal, load, view, answer) {
   let shown = gist(answer);
   keepFresh(signal, async () => {
     const fresh = await load();
-    // A table that its reader has sorted or unfolded stays as he has it.
-    if (gist(fresh) === shown || body.querySelector("[aria-sort], [data-unfolded]")) return;
+    // The answer has only the first page of an unfolded table.
+    if (gist(fresh) === shown && !body.querySelector("[data-unfolded]")) return;
+    const next = h("div", {}, view(fresh));
+    await arrangeAlike(body, next);
     shown = gist(fresh);
-    renew(body, view(fresh));
-  });
+    renew(body, [...next.childNodes]);
+  }, { pollMs: POLL_MS });
   return body;
+}
+
+/** Sorts and unfolds the tables in `next` like those with the same captions in `present`. */
+async function arrangeAlike(present, next) {
+  const byCaption = (part) => Map.groupBy(part.querySelectorAll("table"), (each) => each.caption.textContent);
+  const before = byCaption(present);
+  for (const [caption, found] of byCaption(next)) {
+    for (const [place, each] of found.entries()) {
+      const earlier = tables.get(before.get(caption)?.[place]);
+      if (earlier) await tables.get(each).arrange(earlier.arrangement);
+    }
+  }
 }
 
 /**
@@ -157,11 +177,12 @@ export const figures = (items) =>
  *
  * columns  [{head, cell: (row) => node, by: (row) => what to sort by, number: true}]
  * more     reads the next page: () => {rows, more}; null where this is all
+ * saves    whether it can be downloaded, with its further pages
  */
-export function table({ caption, columns, rows, more = null, sorts = true }) {
+export function table({ caption, columns, rows, more = null, sorts = true, saves = false }) {
   let [shown, sorted, down] = [[...rows], null, false];
   const body = h("tbody", { role: "rowgroup" });
-  const foot = h("div", { class: "more" });
+  const [foot, saved] = [h("div", { class: "more" }), h("div", { role: "status" })];
 
   const line = (row) =>
     h("tr", { role: "row" }, columns.map((column) => {
@@ -171,10 +192,10 @@ export function table({ caption, columns, rows, more = null, sorts = true }) {
 
   const heads = columns.map((column) =>
     h("th", { role: "columnheader", scope: "col", class: column.number ? "number" : null },
-      sorts && column.by && rows.length > 1 ? h("button", { type: "button", onclick: () => sort(column) }, column.head) : column.head));
+      sorts && column.by && rows.length > 1 ? h("button", { type: "button", onclick: () => sort(column, sorted === column ? !down : Boolean(column.number)) }, column.head) : column.head));
 
-  function sort(column) {
-    [sorted, down] = [column, sorted === column ? !down : Boolean(column.number)];
+  function sort(column, isDown) {
+    [sorted, down] = [column, isDown];
     heads.forEach((head, place) => {
       if (columns[place] === column) head.setAttribute("aria-sort", down ? "descending" : "ascending");
       else head.removeAttribute("aria-sort");
@@ -182,21 +203,44 @@ export function table({ caption, columns, rows, more = null, sorts = true }) {
     draw();
   }
 
+  const inOrder = (found) => (sorted ? found.toSorted((one, other) => compare(sorted.by(one), sorted.by(other)) * (down ? -1 : 1)) : found);
+
   function draw() {
-    if (sorted) shown.sort((one, other) => compare(sorted.by(one), sorted.by(other)) * (down ? -1 : 1));
-    show(body, shown.map(line));
+    show(body, inOrder(shown).map(line));
     show(foot, more && [
       h("span", { role: "status" }, t("table.shown", { count: number(shown.length) })),
       h("button", { type: "button", onclick: further }, t("table.more")),
-    ]);
+    ], saves && [h("button", { type: "button", class: "download", onclick: acting(saved, download) }, t("table.download")), saved]);
+  }
+
+  async function unfold(minRows) {
+    ({ rows: shown, more } = await readOn({ rows: shown, more }, minRows));
+    body.dataset.unfolded = "";
+  }
+
+  /** `arrangement` is asked again after the pages have come, since the reader may have sorted meanwhile. */
+  async function arrange(arrangement) {
+    if (arrangement().minRows) await unfold(arrangement().minRows);
+    const { head, isDown, minRows } = arrangement();
+    const column = columns.find((each) => each.by && each.head === head);
+    if (column) sort(column, isDown);
+    else if (minRows) draw();
+  }
+
+  async function download() {
+    const all = await readOn({ rows: shown, more }, MAX_DOWNLOAD_ROWS);
+    const cut = all.more && t("table.cut", { count: number(all.rows.length) });
+    const ordered = inOrder(all.rows);
+    const cells = columns.map(({ head, number: isNumber, cell }) => ({ head, isNumber, cells: ordered.map((row) => h("div", {}, cell(row))) }));
+    save(csvOf(cells, (head) => t("table.unit", { head })), `${caption}${cut ? ` (${cut})` : ""}.csv`);
+    return cut && h("p", { class: "notice" }, t("table.cut.note", { cut }));
   }
 
   async function further(event) {
     event.currentTarget.disabled = true;
     try {
       const page = await more();
-      shown = shown.concat(page.rows);
-      more = page.more;
+      [shown, more] = [shown.concat(page.rows), page.more];
       body.dataset.unfolded = "";
       draw();
       foot.querySelector("button")?.focus();
@@ -206,13 +250,13 @@ export function table({ caption, columns, rows, more = null, sorts = true }) {
   }
 
   draw();
-  return [
-    h("table", { role: "table" },
-      h("caption", { class: "visually-hidden" }, caption),
-      h("thead", { role: "rowgroup" }, h("tr", { role: "row" }, heads)),
-      body),
-    foot,
-  ];
+  const element = h("table", { role: "table" },
+    h("caption", { class: "visually-hidden" }, caption),
+    h("thead", { role: "rowgroup" }, h("tr", { role: "row" }, heads)),
+    body);
+  const arrangement = () => ({ head: sorted?.head, isDown: down, minRows: "unfolded" in body.dataset ? shown.length : 0 });
+  tables.set(element, { arrangement, arrange });
+  return [element, foot];
 }
 
 /** Texts as people order them, so that amounts and dates, which are texts, come in order, too. */
@@ -232,8 +276,10 @@ export async function pages(path, parameters = {}, field = "lines") {
 }
 
 /** Like `pages`, but reads on until the list ends or has `maxRows`. */
-export async function allPages(path, parameters, maxRows = Infinity) {
-  const found = await pages(path, parameters);
+export const allPages = async (path, parameters, maxRows = Infinity) => readOn(await pages(path, parameters), maxRows);
+
+async function readOn(first, maxRows) {
+  const found = { ...first, rows: [...first.rows] };
   while (found.more && found.rows.length < maxRows) {
     const { rows, more } = await found.more();
     found.rows.push(...rows);

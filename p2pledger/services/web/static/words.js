@@ -50,7 +50,13 @@ export function amount(value, asset = "") {
 }
 
 const two = (count) => String(count).padStart(2, "0");
-const dayOf = (moment) => `${moment.getFullYear()}-${two(moment.getMonth() + 1)}-${two(moment.getDate())}`;
+export const dayOf = (moment) => `${moment.getFullYear()}-${two(moment.getMonth() + 1)}-${two(moment.getDate())}`;
+
+/** The period from the day `first` to the day `last` in the reader's time zone, in which pages show times. Other texts stay. */
+export function period({ first = "", last = "" }) {
+  const moment = (day, clock) => (/^\d{4}-\d\d-\d\d$/.test(day) && new Date(`${day}T${clock}`).toJSON()) || day;
+  return { first: moment(first, "00:00"), last: moment(last, "23:59:59.999") };
+}
 
 /** A moment in the time zone of who reads; pointed at, it is told in UTC. */
 export function time(text, { seconds = true, exact = false } = {}) {

@@ -21,9 +21,10 @@ DEMO = ["demo", "--scenario", "multi_venue_equity"]
 
 
 @contextmanager
-def played(directory: Path) -> Iterator[Any]:
+def played(directory: Path, scenario: str = DEMO[-1]) -> Iterator[Any]:
     """Play the scenario on one validator, and keep its cluster and explorer running. Yields its report."""
-    command = [sys.executable, "-m", "p2pledger", *DEMO, "-n", "1", "-d", directory, "--json", "--explorer", "--stay"]
+    command = [sys.executable, "-m", "p2pledger", "demo", "--scenario", scenario, "-n", "1", "-d", directory]
+    command += ["--json", "--explorer", "--stay"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             yield json.loads(process.stdout.readline())

@@ -14,7 +14,7 @@ from p2pledger.services.web.app import STATIC
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
-from tests.services.web.conftest import bearer, keypair
+from tests.services.web.conftest import Web, bearer, keypair
 from tests.services.web.market import BOND, CASH, FUND, MARKUP, SHARE
 from tests.sizes import sized
 
@@ -201,6 +201,15 @@ def test_what_is_not_there_says_what_to_do(page: Page) -> None:
     page.logged("browser")  # The browser notes refusals as faults.
 
 
+def test_an_unknown_path_opens_the_explorer(page: Page, explorer: Web) -> None:
+    page.open("no/such/path")
+    assert "no such page" in page.text(".failure")
+    page.open("block/5")
+    assert (page.text("h1"), page.driver.current_url) == ("5", f"{explorer.address}/?block=5")
+    assert explorer.get("nothing", 404, Accept="text/html")["code"] == "not_found"
+    assert explorer.ask("/nothing")[0].status == 404
+
+
 def test_it_works_by_keyboard_alone(page: Page) -> None:
     page.open("")
     page.press(Keys.TAB)
@@ -304,12 +313,10 @@ def test_every_page_warns_while_the_node_is_not_healthy(page: Page) -> None:
     page.open("?network")
     assert page.run(warning) == ""
     page.run(
-        "const later = setTimeout;"  # Shortens the five seconds between two health checks.
-        "window.setTimeout = (call, ms) => later(call, call.name === 'watchHealth' ? 100 : ms);"
-        "const real = fetch; window.told = { ok: false, state: 'connecting' };"
+        "const real = fetch; window.told = { ok: false, state: 'catching_up' };"
         "window.fetch = async (path, options) => (path === 'health' ? Response.json(told) : real(path, options));"
     )
-    assert "not healthy (connecting)" in page.until(warning)
+    assert "not healthy (catching up)" in page.until(warning)
     page.go("?blocks&lang=zh")
     assert "节点状态异常" in page.run(warning)
     page.picture("unhealthy")

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 from selenium.webdriver.common.keys import Keys
+from typer.testing import CliRunner
 
 from p2pledger._reference.ed25519 import verify_zip215
+from p2pledger.cli.app import app
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
@@ -120,6 +122,43 @@ def test_the_page_judges_proofs_across_restarts_as_the_ledger_does(page: Page) -
     assert verdicts(network, [*files, rewritten_past(network)]) == ["refused"] * 4
 
 
+def verify(path: Path, explorer: Web, *options: str):
+    genesis = explorer.get("status")["genesis_hash"]
+    return CliRunner().invoke(app, ["proof", "verify", str(path), "--genesis", genesis, *options])
+
+
+@pytest.mark.slow
+def test_the_command_verifies_the_saved_proof_of_a_block(page: Page, explorer: Web, tmp_path: Path) -> None:
+    page.open("?proofs&block=5")
+    saved = page.download("a[download]", tmp_path / "saved")
+    verified = verify(saved, explorer)
+    assert (verified.exit_code, "height 5," in verified.stdout) == (0, True)
+    assert '"p2pledger.proof.verify/1"' in verify(saved, explorer, "--json").stdout
+    assert "proves a block, not a holding" in verify(saved, explorer, "--amount", "1").stderr
+    data = saved.read_bytes()
+    saved.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+    assert verify(saved, explorer).exit_code == 1
+
+
+@pytest.mark.slow
+def test_the_verdict_follows_the_genesis_hash(page: Page, explorer: Web) -> None:
+    page.open("?proofs&block=5")
+    assert "The proof is valid" in page.text()
+    field = page.driver.find_element("name", "genesis")
+    for genesis, words in (("ab" * 32, "invalid"), (explorer.get("status")["genesis_hash"], "valid")):
+        field.clear()
+        field.send_keys(genesis)
+        assert f"The proof is {words}" in page.text()
+
+
+@pytest.mark.slow
+def test_no_present_holding_is_proved_under_a_past_height(page: Page) -> None:
+    page.open(f"?proofs&account=broker-3&asset={CND}&at=4")
+    assert "A past holding cannot be proved" in page.text()
+    assert "Fetch and verify" not in page.text()
+    page.picture("proof-past")
+
+
 @pytest.mark.slow
 def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web, tmp_path: Path) -> None:
     page.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
@@ -135,6 +174,7 @@ def test_a_holding_is_proved_over_plain_http_and_saved(page: Page, explorer: Web
     [saved] = wait_until(lambda: list(tmp_path.glob("*.proof")), interval_s=0.05)
     data = saved.read_bytes()
     assert check_holding(data, bytes.fromhex(explorer.get("status")["genesis_hash"])).free == 1_000_000
+    assert verify(saved, explorer).exit_code == 0
     saved.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
     page.choose("main input[type=file]", saved)
     page.sees("The proof is invalid")

@@ -2,10 +2,13 @@
 
 from dataclasses import replace
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 from selenium.webdriver import Chrome
+from typer.testing import CliRunner
 
+from p2pledger.cli.app import app
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.tables import Table
@@ -17,7 +20,9 @@ from tests.services.web.conftest import served
 pytestmark = pytest.mark.slow
 
 
-def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_was_used_again(driver: Chrome) -> None:
+def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_was_used_again(
+    driver: Chrome, tmp_path: Path
+) -> None:
     parameters = replace(Consortium.make(1).genesis.parameters, retention_days=1, duplicate_window_days=1)
     with Cluster(1, seed=7, index=True, processes=False, parameters=parameters) as cluster:
         market, ledger, days = Market(cluster.directory, at_noon(cluster)), cluster.ledger("broker-1"), 0
@@ -46,6 +51,11 @@ def test_a_retired_record_shows_and_its_reference_finds_it_after_its_identifier_
             page.picture("record")
             assert page.run("return document.querySelector('main a[download]').download") == f"{old[:16]}.proof"
             assert page.run("return document.documentElement.scrollWidth <= document.documentElement.clientWidth")
+            saved = page.download("main a[download]", tmp_path / "saved")
+            assert CliRunner().invoke(app, ["proof", "verify", str(saved), "-d", str(cluster.directory)]).exit_code == 0
+            page.go("?proofs")
+            page.choose("main input[type=file]", saved)
+            page.sees("the proof of a retired record")
 
             web.reach(trade("NEW"))
             assert web.get(f"instructions/{old}")["instruction"]["told"]["line"]["reference"] == "NEW"

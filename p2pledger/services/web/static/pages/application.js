@@ -75,12 +75,23 @@ const methodChoices = (methods, chosen) =>
     ["", ...methods.map((each) => each.name)].map((name) =>
       h("a", { href: here({ method: name }), "aria-current": name === chosen && "true" }, name ? code(name) : t("application.all_calls"))));
 
+function versionRecord([answer, status]) {
+  const listed = (label, items) => (items.length ? [[t(label), code(items.join(", "))]] : []);
+  return record([
+    ...answer.versions.map((each) => [number(each.version), [code(each.name), " ", short(each.digest), " ", t("block"), " ", blockLink(each.height)]]),
+    ...(status.digest ? [[t("application.upgrade"), [short(status.digest), " ", t(`application.phase.${status.phase}`), " ", text(status.reason)]]] : []),
+    ...listed("application.python", status.pythons.at(-1).versions),
+    ...listed("application.modules", status.modules),
+    ...listed("application.libraries", status.libraries),
+    [t("program.account"), link(address("member", answer.account), t("program.holdings"))],
+  ]);
+}
+
 export default async function ({ parameters, signal }) {
   const title = t("menu.application");
   const answer = await get("application").catch((error) => (error.code === "no_application" ? null : Promise.reject(error)));
   if (!answer) return { title, body: [heading("", title), empty(t("application.none"), h("code", {}, "p2pledger docs start/applications"))] };
-  const status = await get("views/application_status");
-  const listed = (label, items) => (items.length ? [[t(label), code(items.join(", "))]] : []);
+  const versions = await section(t("application.versions"), () => Promise.all([get("application"), get("views/application_status")]), versionRecord, { live: signal });
   const ofKind = (kind) => answer.methods.filter((each) => each.kind === kind);
   const method = parameters.get("method") ?? "";
   const calls = await section(t("application.calls"), () => callPages(method), (page) => [methodChoices(ofKind("transaction"), method), callTable(page)], { wide: true, live: signal });
@@ -95,14 +106,7 @@ export default async function ({ parameters, signal }) {
         calls,
         ofKind("query").length > 0 && block(t("application.queries"), [h("p", { class: "why" }, t("application.query_help")), ofKind("query").map(queryForm)], { wide: true }),
         block(t("application.methods"), record(answer.methods.map((each) => [code(`@${each.kind}`), [code(signature(each)), h("span", { class: "why" }, text(each.summary))]]))),
-        block(t("application.versions"), record([
-          ...answer.versions.map((each) => [number(each.version), [code(each.name), " ", short(each.digest), " ", t("block"), " ", blockLink(each.height)]]),
-          ...(status.digest ? [[t("application.upgrade"), [short(status.digest), " ", t(`application.phase.${status.phase}`), " ", text(status.reason)]]] : []),
-          ...listed("application.python", status.pythons.at(-1).versions),
-          ...listed("application.modules", status.modules),
-          ...listed("application.libraries", status.libraries),
-          [t("program.account"), link(address("member", answer.account), t("program.holdings"))],
-        ])),
+        versions,
         events,
         wakeUps),
     ],

@@ -45,22 +45,25 @@ const alert = (target, title, kind, count, details = []) =>
 const subject = (item) => (item.target === "party" ? text(item.title) : reference(item.target, item.id, item.title ? text(item.title) : said("target", item.target)));
 const sum = (item) => (Number(item.amount) ? amount(item.amount, item.asset) : item.asset && h("span", { class: "unit" }, item.asset));
 
+/** A regulatory order without a party covers all holders of its asset, or else the whole market. */
+const party = (item) => (item.party ? account(item, "party") : item.target === "order" && (item.asset ? t("order.all_holders") : t("order.whole_market")));
+
 const summary = (item) =>
-  [subject(item), item.party && [account(item, "party"), item.counterparty && [item.target === "order" ? ` (${t("authority")}: ` : " → ", account(item, "counterparty"), item.target === "order" && ")"]], sum(item)]
+  [subject(item), party(item) && [party(item), item.counterparty && [item.target === "order" ? ` (${t("authority")}: ` : " → ", account(item, "counterparty"), item.target === "order" && ")"]], sum(item)]
     .filter(Boolean).map((each, place) => [place > 0 && " · ", each]);
 
 function itemTable({ lines: [group], is_own_only }) {
   if (!group) return nothing(is_own_only);
   const columns = [
     { head: t("about"), cell: subject, by: (item) => item.title },
-    { head: t("party"), cell: (item) => item.party && account(item, "party"), by: (item) => item.party_name ?? "" },
-    { head: group.kind === "order" ? t("authority") : t("counterparty"), cell: (item) => item.counterparty && account(item, "counterparty"), by: (item) => item.counterparty_name ?? "" },
+    { head: t("party"), cell: party, by: (item) => item.party_name ?? "" },
+    { head: group.items[0]?.target === "order" ? t("authority") : t("counterparty"), cell: (item) => item.counterparty && account(item, "counterparty"), by: (item) => item.counterparty_name ?? "" },
     { head: t("amount"), cell: sum, by: (item) => item.amount, number: true },
     { head: t("obligations.since"), cell: (item) => item.since_at && time(item.since_at, { seconds: false }), by: (item) => item.since_at },
     { head: t("until"), cell: (item) => item.deadline_at && time(item.deadline_at, { seconds: false }), by: (item) => item.deadline_at },
   ];
   return [
     (!group.is_complete || group.count > group.items.length) && h("p", { class: "notice" }, t("overview.incomplete")),
-    table({ caption: said("attention", group.kind), rows: group.items, columns: columns.filter((column) => group.items.some(column.cell)) }),
+    table({ caption: said("attention", group.kind), saves: true, rows: group.items, columns: columns.filter((column) => group.items.some(column.cell)) }),
   ];
 }

@@ -13,9 +13,10 @@ export default async function ({ page, id, signal }) {
   return page === "blocks" || !id ? all(signal) : one(id);
 }
 
-export const blockTable = (rows, more = null, { sorts = true } = {}) =>
+export const blockTable = (rows, more = null, { isExcerpt = false } = {}) =>
   table({
-    sorts,
+    sorts: !isExcerpt,
+    saves: !isExcerpt,
     caption: t("menu.blocks"),
     rows,
     more,
@@ -97,6 +98,7 @@ const settledTable = ({ lines, isWhole }) =>
   lines.length ? [
     table({
       caption: t("block.settled"),
+      saves: true,
       rows: lines,
       columns: [
         { head: t("by_what"), cell: (line) => [said("settled", line.what), " ", reference(line.what, line.id, line.id.startsWith(line.name) ? null : text(line.name))], by: (line) => line.name },
@@ -112,6 +114,7 @@ const settledTable = ({ lines, isWhole }) =>
 const transactionTable = ({ rows, more }) =>
   rows.length ? table({
     caption: t("transactions"),
+    saves: true,
     rows,
     more,
     columns: [

@@ -21,6 +21,7 @@ export default async function ({ id: security, signal }) {
 const postingTable = (caption, none, { hasAddressees = false } = {}) => ({ rows, more = null }) =>
   rows.length || more ? table({
     caption: t(caption),
+    saves: true,
     rows,
     more,
     columns: [

@@ -25,6 +25,7 @@ const figure = (head, value) => ({ head, cell: (line) => price(value(line)), by:
 async function all(security, signal) {
   const view = ({ rows, more }) => (rows.length || more ? table({
     caption: t("menu.books"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -124,6 +125,7 @@ const prices = (chosen) => ({ lines, interval_s, is_cut }) => {
 const tradeTable = ({ rows, more }) =>
   rows.length ? table({
     caption: t("book.recent"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -177,6 +179,7 @@ export const tradingOrderTable = ({ rows, more }) =>
 export const executionTable = ({ rows, more }) =>
   table({
     caption: t("book.executions"),
+    saves: true,
     rows,
     more,
     columns: [

@@ -31,6 +31,7 @@ export async function callPages(method, load = () => pages("application/transact
 export const callTable = ({ rows, more }) => [
   rows.length || more ? table({
     caption: t("application.calls"),
+    saves: true,
     rows,
     more,
     columns: [

@@ -66,6 +66,7 @@ function stakeTable(company, { rows, more, answer }) {
   const names = Object.fromEntries(answer.classes.map((line) => [line.asset, line.name]));
   return table({
     caption: t("cap.holders"),
+    saves: true,
     rows: more ? rows : sortedBy(rows, (line) => -line.fully_diluted),
     more,
     columns: [
@@ -111,6 +112,7 @@ const poolTable = ({ pools }) =>
 const grantTable = (company) => ({ rows, more }) =>
   rows.length || more ? table({
     caption: t("cap.grants"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -130,6 +132,7 @@ const money = (value) => value !== "" && amount(...value.split(" "));
 const recordTable = ({ rows, more }) =>
   rows.length || more ? table({
     caption: t("cap.records"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -153,6 +156,7 @@ const recordTable = ({ rows, more }) =>
 const historyTable = (company) => ({ rows, more, answer }) =>
   answer.is_readable ? table({
     caption: t("cap.history"),
+    saves: true,
     rows,
     more,
     columns: [

@@ -17,6 +17,7 @@ const spoken = (words) => text(language() === "zh" ? words.chinese : words.engli
 export const contractTable = ({ lines }) =>
   lines.length ? table({
     caption: t("menu.contracts"),
+    saves: true,
     rows: lines,
     columns: [
       { head: t("contract"), cell: (line) => link(address("contract", line.contract), short(line.contract)) },
@@ -110,6 +111,7 @@ function payments(contract, flows) {
     h("p", { class: "why" }, t("contract.plot.note", { party: contract.by_name ?? contract.by.slice(0, 12) })),
     table({
       caption: t("contract.events"),
+      saves: true,
       rows: flows,
       columns: [
         { head: t("day"), cell: day, by: day },

@@ -19,6 +19,7 @@ export async function withOwnReferences({ rows, more, ...page }, party) {
 export const instructionTable = (caption, none) => ({ rows, more }) =>
   !rows.length && !more ? empty(none) : table({
     caption,
+    saves: true,
     rows,
     more,
     columns: [
@@ -40,6 +41,7 @@ const messageTable = ({ rows, more }) =>
   rows.length ? [
     table({
       caption: t("messages"),
+      saves: true,
       rows,
       more,
       columns: [

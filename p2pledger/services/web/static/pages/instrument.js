@@ -10,6 +10,7 @@ import { block, empty, failure, figures, heading, mark, pages, record, section, 
 import { shares } from "../plots.js";
 import { orderState } from "../states.js";
 import { amount, minus, number, said, t, time } from "../words.js";
+import { orderScope } from "./orders.js";
 import { reorganisationLink } from "./reorganisations.js";
 
 export default async function ({ page, id }) {
@@ -24,6 +25,7 @@ async function all() {
       heading("", t("menu.instruments")),
       block("", table({
         caption: t("menu.instruments"),
+        saves: true,
         rows,
         more,
         columns: [
@@ -32,7 +34,7 @@ async function all() {
           { head: t("kind"), cell: (line) => said("kind", line.kind), by: (line) => line.kind },
           { head: t("issuer"), cell: (line) => account(line, "issuer"), by: (line) => line.issuer_name ?? "" },
           { head: t("outstanding"), cell: (line) => amount(line.outstanding), by: (line) => line.outstanding, number: true },
-          { head: t("state"), cell: (line) => instrumentState(line.status), by: (line) => line.status },
+          { head: t("state"), cell: (line) => instrumentState(line), by: (line) => statesOf(line).join() },
         ],
       })),
       pools.rows.length > 0 && block(t("confidential.all"), poolTable(pools)),
@@ -93,7 +95,13 @@ async function notes(name) {
   ], { wide: true });
 }
 
-const instrumentState = (status) => mark(status === "active" ? "good" : "warn", said("instrument", status));
+/** An instrument is active only while nothing stops it. */
+function statesOf(line) {
+  const stops = [line.is_quarantined && "quarantined", line.is_frozen && "frozen", line.status !== "active" && line.status].filter(Boolean);
+  return stops.length ? stops : ["active"];
+}
+
+const instrumentState = (line) => statesOf(line).map((state) => [mark(state === "active" ? "good" : "warn", said("instrument", state)), " "]);
 
 async function one(name) {
   const { instrument, description, face_value: faceValue, at } = await get(`instruments/${part(name)}`);
@@ -104,13 +112,13 @@ async function one(name) {
     section(t("concentration"), () => get(`instruments/${part(name)}/concentration`), concentration),
     section(t("instrument.register"), () => pages(`instruments/${part(name)}/holders`, { limit: 50 }), register, { wide: true }),
     section(t("instrument.actions"), () => get("views/actions", { asset: name }), actionTable, { wide: true }),
-    section(t("menu.orders"), () => get("orders"), (answer) => orderTable(answer.lines.filter(({ line }) => line.asset === name)), { wide: true }),
+    section(t("menu.orders"), () => get("orders"), (answer) => orderTable(answer.lines.filter((each) => covers(each, name))), { wide: true }),
   ]);
   const about = description ?? {};
   return {
     title: `${instrument.asset} ${instrument.name}`,
     body: [
-      heading(instrument.asset, text(instrument.name), instrumentState(instrument.status), h("small", {}, t("as_of"), " ", time(at.time)),
+      heading(instrument.asset, text(instrument.name), instrumentState(instrument), h("small", {}, t("as_of"), " ", time(at.time)),
         instrument.kind === "security" && h("div", { class: "choices" }, company && link(address("company", company), t("cap")), link(address("trades", instrument.asset), t("menu.trades")), link(address("books", instrument.asset), t("menu.books")))),
       figures([
         [t("outstanding"), number(instrument.outstanding)],
@@ -173,6 +181,7 @@ function concentration({ largest, holders, held: whole, herfindahl, is_whole }) 
 const register = ({ rows, more, answer }) =>
   rows.length ? table({
     caption: t("instrument.register"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -199,12 +208,16 @@ const actionTable = ({ lines }) =>
     ],
   }) : empty(t("instrument.no_actions"));
 
+/** Whether an order names an asset, or is a market stop in force. */
+const covers = ({ line }, name) => line.asset === name || (line.status === "standing" && line.power === "freeze" && !line.asset && !line.party && !line.account);
+
 const orderTable = (lines) =>
   lines.length ? table({
     caption: t("menu.orders"),
     rows: lines,
     columns: [
       { head: t("order"), cell: ({ line }) => link(address("order", line.id), said("power", line.power)) },
+      { head: t("over"), cell: orderScope },
       { head: t("authority"), cell: ({ line }) => account(line, "authority") },
       { head: t("state"), cell: ({ line }) => orderState(line.status) },
     ],

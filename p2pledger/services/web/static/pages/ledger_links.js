@@ -34,6 +34,7 @@ const linkTable = ({ rows }) =>
 const tradeTable = ({ rows, more }) =>
   rows.length || more ? table({
     caption: t("links.open"),
+    saves: true,
     rows,
     more,
     columns: [

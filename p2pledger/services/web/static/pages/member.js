@@ -29,6 +29,7 @@ async function all() {
       heading("", t("menu.members")),
       block("", table({
         caption: t("menu.members"),
+        saves: true,
         rows: sortedBy(rows, (each) => each.name),
         more,
         columns: [
@@ -60,13 +61,13 @@ async function desk(who, signal) {
   const [tasks, ...ahead] = await Promise.all([
     section(t("desk.tasks"), () => get(`${path}/tasks`), summarising("tasks", taskTable), { wide: true, live: signal }),
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
-    section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true }),
+    section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true, live: signal }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
-    section(t("penalties"), () => pages("views/penalty_details", { party: who }), penaltyTable, { wide: true }),
+    section(t("penalties"), () => pages("views/penalty_details", { party: who }), penaltyTable, { wide: true, live: signal }),
     section(t("book.open_orders"), () => pages(`${path}/trading-orders`), tradingOrderTable, { wide: true, live: signal }),
     section(t("board.negotiations"), () => pages("views/negotiations", { party: who }), negotiationTable, { wide: true, live: signal }),
-    section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true }),
-    section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true }),
+    section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true, live: signal }),
+    section(t("menu.contracts"), () => get(`${path}/contracts`), contractTable, { wide: true, live: signal }),
   ]);
   const name = who === APPLICATION ? t("application.account") : party.account_label || party.name || who;
   return {

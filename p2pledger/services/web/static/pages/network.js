@@ -4,50 +4,61 @@ import { at } from "../address.js";
 import { get } from "../api.js";
 import { h } from "../dom.js";
 import { account, text } from "../links.js";
-import { block, figures, heading, mark, record, section, table } from "../parts.js";
+import { block, figures, following, heading, mark, record, section, table } from "../parts.js";
 import { links } from "../plots.js";
 import { duration, number, said, t, time } from "../words.js";
 
 export default async function ({ signal }) {
-  const [status, network] = await Promise.all([get("status"), get("network")]);
-  const validators = await section(t("validators"), () => get("validators"), sets, { wide: true });
+  const load = () => Promise.all([get("status"), get("network")]);
+  const answer = await load();
+  const live = (view) => following(signal, load, view, answer);
+  const validators = await section(t("validators"), () => get("validators"), sets, { wide: true, live: signal });
   const nodes = await section(t("activity"), () => get("validators/activity"), activity, { wide: true, live: signal });
   const present = !at() && await section(t("speed"), () => get("validators/health"), speed, { wide: true, live: signal });
   return {
     title: t("menu.network"),
     body: [
-      heading(t("network"), text(network.name)),
-      figures([
-        [t("height"), number(status.final_height)],
-        [t("engine"), said("engine", status.engine), said("profile", status.profile)],
-        [t("rules_version"), network.rules_version],
-      ]),
+      heading(t("network"), text(answer[0].network)),
+      live(summary),
       h("div", { class: "sections" },
         nodes,
         present,
         validators,
-        block(t("registers"), table({
-          caption: t("registers"),
-          rows: network.registers,
-          columns: [
-            { head: t("register"), cell: (line) => h("code", {}, line.code), by: (line) => line.code },
-            { head: t("kept_by"), cell: (line) => account(line, "depository"), by: (line) => line.depository_name ?? "" },
-            { head: t("name"), cell: (line) => text(line.title), by: (line) => line.title },
-          ],
-        })),
-        block(t("network.identity"), record([
-          [t("proof.genesis"), h("code", {}, status.genesis_hash)],
-          [t("network.id"), h("code", {}, network.network_id)],
-          [t("network.began"), time(network.began_at)],
-          [t("network.readers"), status.is_closed ? t("network.closed") : t("network.open")],
-          [t("network.node"), text(status.node)],
-          [t("version"), status.version],
-        ])),
-        block("", h("details", {}, h("summary", {}, t("network.parameters")),
-          record(Object.entries(network.parameters).map(([name, value]) => [said("parameter", name), number(value)]))), { wide: true })),
+        block(t("registers"), live(registers)),
+        block(t("network.identity"), live(identity)),
+        block("", live(parameters), { wide: true })),
     ],
   };
 }
+
+const summary = ([status, network]) => figures([
+  [t("height"), number(at() ? status.at.height : status.final_height)],
+  [t("engine"), said("engine", status.engine), said("profile", status.profile)],
+  [t("rules_version"), network.rules_version],
+]);
+
+const registers = ([, network]) => table({
+  caption: t("registers"),
+  rows: network.registers,
+  columns: [
+    { head: t("register"), cell: (line) => h("code", {}, line.code), by: (line) => line.code },
+    { head: t("kept_by"), cell: (line) => account(line, "depository"), by: (line) => line.depository_name ?? "" },
+    { head: t("name"), cell: (line) => text(line.title), by: (line) => line.title },
+  ],
+});
+
+const identity = ([status, network]) => record([
+  [t("proof.genesis"), h("code", {}, status.genesis_hash)],
+  [t("network.id"), h("code", {}, network.network_id)],
+  [t("network.began"), time(network.began_at)],
+  [t("network.readers"), status.is_closed ? t("network.closed") : t("network.open")],
+  [t("network.node"), text(status.node)],
+  [t("version"), status.version],
+]);
+
+const parameters = ([, network]) =>
+  h("details", {}, h("summary", {}, t("network.parameters")),
+    record(Object.entries(network.parameters).map(([name, value]) => [said("parameter", name), number(value)])));
 
 function activity({ node, blocks, finalisations, lines }) {
   const delay = (line, field) => (line.delay && line.name !== node ? duration(1000 * line.delay[field]) : null);

@@ -11,6 +11,7 @@ const OBJECTS = { collateral: "contract", contract: "contract", repo: "repo" };
 export const obligationTable = ({ rows, more = null }) =>
   rows.length || more ? table({
     caption: t("obligations"),
+    saves: true,
     rows,
     more,
     columns: [

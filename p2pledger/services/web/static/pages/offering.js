@@ -155,6 +155,7 @@ const reportTable = ({ reports, offering }) =>
 const offeringTable = ({ rows, more }, { showsSecurity = false } = {}) =>
   table({
     caption: t("offering.all"),
+    saves: true,
     rows: rows.toSorted((one, other) => other.opened_at.localeCompare(one.opened_at)),
     more,
     columns: [

@@ -12,17 +12,24 @@ export default async function ({ page, id }) {
   return page === "orders" || !id ? all() : one(id);
 }
 
-const over = (line) => [line.party && account(line, "party"), line.account && account(line), line.asset && asset(line.asset)].filter(Boolean).flatMap((each, place) => (place ? [", ", each] : [each]));
+/** An order that names no party or account covers all holders, and one that names no asset covers all assets. A market stop names none. */
+export function orderScope({ line, lifts }) {
+  if (lifts) return link(address("order", lifts), short(lifts));
+  if (!line.party && !line.account && !line.asset) return t("order.whole_market");
+  const holders = line.party ? account(line, "party") : line.account ? account(line) : t("order.all_holders");
+  return [holders, ", ", line.asset ? asset(line.asset) : t("order.all_assets")];
+}
 
 async function all() {
   const { rows, more } = await pages("orders");
   const body = rows.length ? table({
     caption: t("menu.orders"),
+    saves: true,
     rows,
     more,
     columns: [
       { head: t("order"), cell: ({ line }) => link(address("order", line.id), said("power", line.power)), by: ({ line }) => line.power },
-      { head: t("over"), cell: ({ line }) => over(line) },
+      { head: t("over"), cell: orderScope },
       { head: t("authority"), cell: ({ line }) => account(line, "authority"), by: ({ line }) => line.authority_name ?? "" },
       { head: t("entered"), cell: (each) => time(each.entered_at, { seconds: false }), by: (each) => each.entered_at },
       { head: t("state"), cell: ({ line }) => orderState(line.status), by: ({ line }) => line.status },
@@ -48,10 +55,11 @@ async function one(id) {
       h("div", { class: "sections" },
         block(t("order.way"), timeline(steps)),
         block(t("order.what"), record([
+          [t("over"), !line.party && !line.account && !found.lifts ? orderScope(found) : null],
           [t("party"), line.party && account(line, "party")],
           [t("account"), line.account && account(line)],
-          [t("asset"), line.asset && namedAsset(line)],
-          [t("amount"), line.quantity === "0" ? (line.power === "release" ? null : t("all")) : number(line.quantity)],
+          [t("asset"), line.asset ? namedAsset(line) : (line.party || line.account) && t("order.all_assets")],
+          [t("amount"), Number(line.quantity) === 0 ? (line.power === "release" ? null : t("all")) : number(line.quantity)],
           [t("lifts"), found.lifts && link(address("order", found.lifts), short(found.lifts))],
           [t("rule"), text(line.rule)],
           [t("document"), /[^0]/.test(line.document) ? h("code", {}, line.document) : null],

@@ -25,7 +25,7 @@ export default async function ({ signal }) {
   const draw = () => {
     renew(numbers, pulse(latest, Date.now() - quietSince, status, activity));
     renew(plot, columns(t("overview.plot"), latest.slice(0, PLOTTED).reverse().map((line) => ({ value: line.transactions, name: number(line.height), label: `${line.height}: ${line.transactions}` }))));
-    renew(list, blockTable(latest.slice(0, 8), null, { sorts: false }));
+    renew(list, blockTable(latest.slice(0, 8), null, { isExcerpt: true }));
   };
   draw();
   let isReading = false;
@@ -46,7 +46,7 @@ export default async function ({ signal }) {
     section(t("overview.desks"), () => get("parties", { limit: 200 }), ({ lines }) =>
       h("div", { class: "choices" },
         sortedBy(lines, (party) => party.name).slice(0, DESKS).map((party) => account({ account: party.account, account_name: party.name })),
-        lines.length > DESKS && link(address("members"), t("all"))), { wide: true }),
+        lines.length > DESKS && link(address("members"), t("all"))), { wide: true, live: signal }),
   ]);
   return {
     title: t("menu.overview"),

@@ -9,6 +9,7 @@ const isCharged = (line) => line.penalty.status === "owed" || line.penalty.statu
 export const penaltyTable = ({ rows, more = null }) =>
   rows.length || more ? table({
     caption: t("penalties"),
+    saves: true,
     rows,
     more,
     columns: [

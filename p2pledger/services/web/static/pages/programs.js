@@ -20,6 +20,7 @@ const code = (written) => h("code", { dir: "ltr" }, visible(written));
 const programTable = ({ rows, more }) =>
   rows.length || more ? table({
     caption: t("menu.programs"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -41,6 +42,7 @@ const called = (line) => (line.kind === "call" ? code(line.call) : line.kind ===
 const callTable = ({ rows, more }) =>
   table({
     caption: t("program.calls"),
+    saves: true,
     rows,
     more,
     columns: [

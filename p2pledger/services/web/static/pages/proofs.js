@@ -1,7 +1,7 @@
 // Proofs of holdings and blocks: to take along, and to check in this page. It computes each hash and each signature
 // itself (proof/), also where it came over plain HTTP; of the server it takes the genesis hash, and says so.
 
-import { address } from "../address.js";
+import { address, at, here } from "../address.js";
 import { get, getBytes, part } from "../api.js";
 import { h, show } from "../dom.js";
 import { asset as assetLink, link, text } from "../links.js";
@@ -15,12 +15,18 @@ import { amount, number, said, t, time } from "../words.js";
 export default async function ({ parameters }) {
   const [{ genesis_hash: genesis }, { lines: assets }] = await Promise.all([get("status"), get("instruments", { limit: 1000 })]);
   const result = h("div", { role: "status", class: "wide" });
-  const known = h("input", { name: "genesis", value: genesis, spellcheck: "false", autocomplete: "off" });
+  /** The file whose verdict is shown, as the arguments of `check`. The verdict holds for one genesis hash only. */
+  let judged = null;
+  const known = h("input", { name: "genesis", value: genesis, spellcheck: "false", autocomplete: "off", oninput: () => judged && check(...judged) });
 
   const check = (data, name) => {
+    judged = [data, name];
+    show(result);
     try {
       const started = performance.now();
-      const isOfBlock = Array.isArray(decode(data, "the file")?.[2]);
+      const fields = decode(data, "the file");
+      if (fields?.[1] === "record") return show(result, h("p", { class: "notice" }, t("proof.of_record"), " ", h("code", {}, "p2pledger proof verify FILE")));
+      const isOfBlock = Array.isArray(fields?.[2]);
       const proved = (isOfBlock ? checkFinality : checkHolding)(data, known.value.trim().toLowerCase());
       show(result, block("", [verdict(proved, performance.now() - started), isOfBlock ? finalBlock(proved) : holding(proved), download(data, name)]));
     } catch (error) {
@@ -30,6 +36,7 @@ export default async function ({ parameters }) {
   };
 
   const fetchAndCheck = async (path, name) => {
+    judged = null;
     show(result, h("p", { class: "empty" }, t("loading")));
     try {
       check(await getBytes(path), name);
@@ -59,7 +66,7 @@ export default async function ({ parameters }) {
       heading("", t("menu.proofs")),
       h("p", { class: "prose" }, t("proof.about")),
       h("div", { class: "sections proofs" },
-        block(t("proof.get"), h("form", { class: "fields", onsubmit: ask },
+        block(t("proof.get"), at() ? presentOnly() : h("form", { class: "fields", onsubmit: ask },
           label(t("account"), h("input", { name: "account", required: true, value: parameters.get("account") })),
           label(t("asset"), h("select", { name: "asset" }, assets.map((line) => h("option", { selected: line.asset === parameters.get("asset") }, line.asset)))),
           h("button", { class: "first" }, t("proof.make")))),
@@ -71,6 +78,9 @@ export default async function ({ parameters }) {
     ],
   };
 }
+
+/** A node keeps the hashes of its newest state only, so it cannot prove an earlier one. */
+const presentOnly = () => h("p", { class: "notice" }, t("proof.present_only"), " ", link(here({ at: null }), t("past.leave")));
 
 const verdict = ({ signers, validators }, milliseconds) =>
   h("div", { class: "notice good" },

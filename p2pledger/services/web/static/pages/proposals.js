@@ -20,6 +20,7 @@ const proposer = (line) => account({ account: line.by, account_name: line.by });
 const proposalTable = ({ rows, more }) =>
   rows.length ? table({
     caption: t("menu.proposals"),
+    saves: true,
     rows: more ? rows : rows.toReversed(),
     more,
     columns: [

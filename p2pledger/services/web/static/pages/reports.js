@@ -5,18 +5,20 @@ import { get } from "../api.js";
 import { h } from "../dom.js";
 import { asset, link, namedAsset, partyLabel, reference, short, text } from "../links.js";
 import { acting, dayChooser, empty, failure, heading, mark, pages, section, table } from "../parts.js";
-import { amount, duration, number, said, t, time } from "../words.js";
+import { amount, duration, number, period, said, t, time } from "../words.js";
 
 export default async function ({ page, id, parameters, signal }) {
-  const [title, first] = [t(`menu.${page}`), parameters.get("first") ?? ""];
+  const title = t(`menu.${page}`);
+  const days = Object.fromEntries((page === "trades" ? ["first", "last"] : ["first"]).map((name) => [name, parameters.get(name) ?? ""]));
+  const { first, last } = period(days);
   const subject = Object.fromEntries(["party", "asset"].map((name) => [name, parameters.get(name) ?? ""]));
-  const sections = page === "trades" ? [section("", () => pages("trades", { asset: id, first, limit: 50 }), tradeTable, { live: signal })] : [
+  const sections = page === "trades" ? [section("", () => pages("trades", { asset: id, first, last, limit: 50 }), tradeTable, { live: signal })] : [
     report(t("report.fails"), (options) => get("reports/fails", { first, limit: 1, ...options }), failTable, t("report.long_period")),
     report(t("report.venues"), (options) => get("reports/venues", { first, ...options }), venueTable, t("report.long_period")),
     report(t("report.exposure"), (options) => pages("reports/exposure", { ...subject, ...options }), exposureTable, t("report.long_exposure"), subjectChooser(subject)),
     section(t("report.valued"), () => valuation(parameters, subject.party), valuedReport, { wide: true }),
   ];
-  return { title, body: [heading(text(id), title), dayChooser({ first }), h("div", { class: "sections" }, await Promise.all(sections))] };
+  return { title, body: [heading(text(id), title), dayChooser(days), h("div", { class: "sections" }, await Promise.all(sections))] };
 }
 
 /**
@@ -61,6 +63,7 @@ const worth = () => ({ head: t("report.value"), cell: (line) => (line.value === 
 const tradeTable = ({ rows, more }) =>
   rows.length ? table({
     caption: t("menu.trades"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -78,6 +81,7 @@ const tradeTable = ({ rows, more }) =>
 const failTable = ({ groups }) =>
   groups.length ? table({
     caption: t("report.fails"),
+    saves: true,
     rows: groups,
     columns: [
       { head: t("by_what"), cell: (line) => said("grouping", line.by) },
@@ -90,6 +94,7 @@ const failTable = ({ groups }) =>
 const venueTable = ({ lines }) =>
   lines.length ? table({
     caption: t("report.venues"),
+    saves: true,
     rows: lines,
     columns: [
       { head: t("venue"), cell: (line) => party(line.venue) },
@@ -101,6 +106,7 @@ const venueTable = ({ lines }) =>
 const exposureTable = ({ rows, more }) =>
   rows.length ? table({
     caption: t("report.exposure"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -128,7 +134,7 @@ function valuedReport({ chosen, party, error, lines, next, inside, members, pric
     h("button", {}, t("days.show")));
   if (!lines) return [form, error && failure(error)];
   const word = (field) => ({ head: t(`report.${field}`), cell: (line) => text(line[field]) });
-  const part = (title, rows, columns) => rows.length > 0 && [h("h3", {}, t(title)), table({ caption: t(title), rows, columns })];
+  const part = (title, rows, columns) => rows.length > 0 && [h("h3", {}, t(title)), table({ caption: t(title), saves: true, rows, columns })];
   const sums = [word("debtor"), word("creditor"), ...["gross", "net", "secured", "conditional"].map((field) => figure(field)),
     { head: t("report.unvalued"), cell: (line) => line.unvalued.map((each) => [asset(each), " "]) }];
   return [

@@ -21,6 +21,7 @@ const marginState = (line) =>
 export const repoTable = ({ rows, more = null }) =>
   rows.length || more ? table({
     caption: t("menu.repos"),
+    saves: true,
     rows,
     more,
     columns: [
@@ -37,6 +38,7 @@ export const repoTable = ({ rows, more = null }) =>
 const agreementTable = ({ rows, more }) =>
   rows.length ? table({
     caption: t("repo.agreements"),
+    saves: true,
     rows,
     more,
     columns: [

@@ -8,10 +8,11 @@ import { block, empty, heading, sortedBy } from "../parts.js";
 import { said, t } from "../words.js";
 
 /** Kind of what was found -> the page about it. */
-const PAGES = { party: "member", account: "member", instrument: "instrument", instruction: "instruction", transaction: "transaction", block: "block", order: "order", contract: "contract", record: "record", repo: "repo", program: "program", market: "clearing", book: "book", trading_order: "trading_order" };
+const PAGES = { party: "member", account: "member", instrument: "instrument", instruction: "instruction", transaction: "transaction", block: "block", order: "order", contract: "contract", record: "record", repo: "repo", program: "program", market: "clearing", book: "book", trading_order: "trading_order",
+  action: "instrument", campaign: "offering", crossing: "links", offering: "offering", posting: "board", proposal: "proposal", sale: "sale", vote: "vote" };
 
 /** A retired instruction whose identifier was used again is shown at its last height. */
-const addressOf = ({ kind, id, at }) => address(PAGES[kind], id, at ? { at } : {});
+const addressOf = ({ kind, id, at }) => address(PAGES[kind], kind === "posting" ? "" : id, at ? { at } : {});
 
 export default async function ({ id, signal }) {
   const { lines, suggestions = [] } = await get("search", { text: id });
