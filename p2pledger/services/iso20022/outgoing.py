@@ -28,7 +28,7 @@ from p2pledger.services.iso20022.versions import ADVICE, CANCELLATION_ADVICE, CO
 
 _BLOCKED: Final = frozenset({"LACK", "CLAC", "MONY", "CMON", "PREA", "PRCY", "LATE", "SBLO"})
 _REASONS: Final = {
-    "Umtchd": frozenset({"CMIS", "DSEC", "DQUA", "DMON", "DTRD", "DDAT", "IIND"}),
+    "Umtchd": frozenset({"CMIS", "DSEC", "DQUA", "DMON", "DTRD", "DDAT", "IIND", "SAFE"}),
     "Pdg": _BLOCKED | {"FUTU"},
     "Flng": _BLOCKED | {"CYCL"},
     "Canc": frozenset({"CANI", "CANS"}),

@@ -77,11 +77,9 @@ def test_a_side_in_the_wrong_account_gets_a_task_and_makes_no_second_trade():
     world, sold, fill = market(), side("a", "S"), report(seller="a/1")
     send(world, fill, sold, side("b", "P"))
     [sentence] = sentences(world, A)
-    assert (tasks(world, A), "A hold on this side does not stop that trade" in sentence) == (
-        ["correct_instruction"],
-        True,
-    )
-    assert f"{fill.id.hex()[:16]} is in the account a {ACCOUNTS['a/1'].hex()[:4]}" in sentence
+    assert tasks(world, A) == ["correct_instruction"]
+    account = ACCOUNTS["a/1"].hex()[:16]
+    assert f"its hold would not stop the equal trade {fill.id.hex()[:16]} in the account {account}:" in sentence
     assert seen(world, InstructionReasons, "instruction_reasons", sold.id).told.line.code == "SAFE"
     send(world, correction(side("a", "S", seller="a/1")))
     assert (relation(world, sold), bought(world)) == (fill.id, 6)

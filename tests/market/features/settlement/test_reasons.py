@@ -232,7 +232,7 @@ def test_what_the_ledger_ended_by_itself_says_why(world: World) -> None:
 
 def test_each_code_that_rows_can_have_is_told_as_one_that_has_a_meaning() -> None:
     told = {_TOLD.get(str(reason), str(reason)) for reason in IsoReason if reason}
-    assert {*told, *COUNTERPARTY_CODES.values(), "IIND"} == set(MEANINGS)
+    assert {*told, *COUNTERPARTY_CODES.values(), "IIND", "SAFE"} == set(MEANINGS)
 
 
 # --- refusals ---------------------------------------------------------------------------------------------------------

@@ -87,6 +87,7 @@ MEANINGS: Final[Mapping[str, str]] = MappingProxyType(
         "DTRD": "the trade dates differ",
         "DDAT": "the settlement dates or their calendars differ",
         "IIND": "the references differ",
+        "SAFE": "the accounts differ",
         "FUTU": "awaiting the settlement date",
         "CYCL": "awaiting the next settlement cycle",
         "PREA": "you have put it on hold",

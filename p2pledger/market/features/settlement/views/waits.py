@@ -64,9 +64,10 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
     if row.venue:
         sentence = f"it waits for the report of {read.owner_text(row.venue)}"
         if equal and (accounts := _other_own_accounts(read, identifier, row, equal)):
-            choice = "if it is this side's trade, correct the account, or give that trade's reference"
-            sentence += f"; the equal trade {equal.hex()[:16]} is in {accounts}: {choice}"
-            return Wait("SAFE", f"{sentence}. A hold on this side does not stop that trade", "correct_instruction")
+            # A status advice has room for 210 characters.
+            sentence += f"; its hold would not stop the equal trade {equal.hex()[:16]} in {accounts}"
+            choice = "if that is yours, correct the account or give its reference"
+            return Wait("SAFE", f"{sentence}: {choice}", "correct_instruction")
         if equal:
             sentence += f"; if it is the equal trade {equal.hex()[:16]}, correct its reference, accounts or charges"
         return Wait("CMIS", sentence, "correct_instruction" if equal else "")
@@ -84,7 +85,10 @@ def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait
 
 
 def _other_own_accounts(read: Reading, identifier: bytes, side: InstructionRow, trade: bytes) -> str:
-    """Name the accounts of a side's firm in an equal trade, if only they keep a side without a reference from it."""
+    """Name the accounts of a side's firm in an equal trade, if only they keep a side without a reference from it.
+
+    It names no customer, since a gateway that may know the customer also writes the other firm's advice.
+    """
     books, key = read.books, subject_of(read.books, identifier, side)
     if key is None or key.reference or not read.block.has(Gate.EXACT_LINKS):
         return ""
@@ -92,7 +96,7 @@ def _other_own_accounts(read: Reading, identifier: bytes, side: InstructionRow, 
     stated, reported = (trading_accounts(books, key, legs_of(books, each), bit) for each in (identifier, trade))
     if not reported or reported == stated:
         return ""
-    names = [read.labels.account(each) or each.hex()[:16] for each in sorted(reported) if read.scope.may_read(each)]
+    names = [each.hex()[:16] for each in sorted(reported) if read.scope.may_read(each)]
     return f"the account {', '.join(names)}" if names else "another account"
 
 
