@@ -554,6 +554,10 @@ AFTER_REFUSAL: Final = {
     "on_hold": (
         "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --off' releases it"
     ),
+    "instruction_closed": (
+        "'p2pledger instruction show' shows how it ended. If it was allocated or novated, name one of the open "
+        "instructions that it lists under the whole trade"
+    ),
     "unknown_instruction": "'p2pledger instruction list' shows them all",
     "irrevocable": "Enter an opposite trade to reverse it; only two regulators can stop it",
     "bad_part": "'p2pledger instruction show' gives the open quantity; both sides need 'instruction allow-partial'",

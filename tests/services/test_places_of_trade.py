@@ -168,6 +168,52 @@ async def test_a_side_that_a_limit_stops_is_not_told_to_wait_for_an_affirmation(
         assert f"counterparty limit in {CASH}; the ledger tries again" in " ".join(shown.data.split())
 
 
+async def open_customer_account(cluster):
+    async with connect(cluster.directory) as ledger:
+        market = ledger.market
+        omnibus = {"owner": SELLER, "custodian": "CSDC", "tier": "broker", "kind": "omnibus"}
+        (await market.register_account(account=SELLER, **omnibus)).check()
+        (await market.open_sub_account(account=SELLER, customer="broker-3")).check()
+    return f"{SELLER}/broker-3"
+
+
+async def test_the_advice_of_a_side_beside_a_customers_fill_names_no_customer(cluster, p2pledger):
+    customer = await open_customer_account(cluster)
+    async with connect(cluster.directory) as ledger:
+        market = ledger.market
+        (await market.authorise_venue(account=customer, venue=VENUE, on=True)).check()
+        fill, house = (f"{x},{BUYER},{BOND},7; {BUYER},{x},{CASH},70" for x in (customer, SELLER))
+        (await market.instruct(by=VENUE, origin="venue", reference="T-1", legs=fill, **DATES)).check()
+        terms = {"counterparty": BUYER, "own_reference": "S-1", "venue": VENUE, "legs": house}
+        (await market.instruct(by=SELLER, **terms, **DATES)).check()
+    words = "message", "out", "status", "S-1", "--as", SELLER, "-d", cluster.directory
+    text = (await trio.to_thread.run_sync(p2pledger, *words)).data
+    assert ("<Cd>SAFE</Cd>" in text, "broker-3" in text) == (True, False)
+    assert "correct the account or give its reference</AddtlRsnInf>" in text
+
+
+async def test_an_allocated_block_names_its_customers_and_the_next_step(cluster, tmp_path, p2pledger):
+    customer = await open_customer_account(cluster)
+    async with open_firms(cluster, tmp_path, p2pledger) as (seller, buyer), connect(cluster.directory) as ledger:
+        await enter(seller, "S-1", 7)
+        await enter(buyer, "B-1", 7)
+        block = (await ledger.firm_trade("S-1")).trade.hex()
+        shares = {"asset": BOND, "allocations": f"{customer},4; {SELLER},3", "agreed_by": [BUYER]}
+        (await ledger.market.allocate_block(instruction=block, account=SELLER, **shares)).check()
+        shown = await seller.run("instruction", "show", "S-1")
+        refused = await seller.run("instruction", "cancel", "--instruction", "S-1", "--by", SELLER)
+    assert f"allocation 1 {customer} 4 pending" in " ".join(shown.data.split())
+    assert (refused.code, "If it was allocated" in " ".join(refused.talk.split())) == (1, True)
+
+
+async def test_a_venue_is_told_that_its_report_is_rejected(cluster, p2pledger):
+    await report(cluster, 7, "T-1")
+    fields = {"by": VENUE, "origin": "venue", "reference": "T-1", "legs": Side("", 7, 10).legs, "salt": "ab" * 16}
+    words = "instruction", "enter", *options_for("instruct", fields | DATES), "-d", cluster.directory
+    done = await trio.to_thread.run_sync(p2pledger, *words)
+    assert "T-1 is rejected, and will not settle (the venue has already reported this trade)" in done.data
+
+
 async def test_a_repeated_own_reference_is_advised_to_correct_the_side(cluster, tmp_path, p2pledger):
     async with open_firms(cluster, tmp_path, p2pledger) as (seller, _):
         await enter(seller, "S-1", 7)

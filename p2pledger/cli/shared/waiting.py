@@ -61,16 +61,19 @@ def print_waits(phrases: Iterable[str]) -> None:
 
 
 async def _instruction(client: Client, operation: Any) -> str:
+    from p2pledger.primitives.market.instructions import Cancel
     from p2pledger.primitives.responses.matching import WITHDRAWN
 
     found = (await client.instruction(getattr(operation, "instruction", None) or operation.id)).statement
     line = found.line
     if line.rule == WITHDRAWN:
         return f"your right side of trade {line.reference}: the wrong one is cancelled, but {WITHDRAWN}"
+    about = f"instruction {line.reference or line.id.hex()[:16]}"
+    if line.processing == "rejected" and not isinstance(operation, Cancel):  # Its transaction has succeeded even so.
+        return f"nothing: {about} is rejected, and will not settle ({line.rule or line.code})"
     if line.settlement == "settled" or line.processing in ("cancelled", "rejected") or found.rules_version:
         return ""
     named = {each: each.name or each.account.hex()[:16] for each in found.participants}
-    about = f"instruction {line.reference or line.id.hex()[:16]}"
     if any(each.wants_to_cancel for each in named):
         if found.origin == "venue" and line.matching == "unmatched":
             return f"the other firm to cancel {about} too. Until then it neither settles nor adds its charges"

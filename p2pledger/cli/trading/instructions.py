@@ -155,6 +155,9 @@ def instruction_show(
     \b
     Example: p2pledger instruction show T-1
     """
+    from dataclasses import replace
+
+    from p2pledger.client.api.reading.labels import fetch_labels, identifiers_in
     from p2pledger.primitives.responses.charges import InstructionCharges
     from p2pledger.primitives.responses.matching import NO_PLACE
     from p2pledger.primitives.text.amounts import amount_text
@@ -162,6 +165,7 @@ def instruction_show(
     own, place, charges = "", NO_PLACE, InstructionCharges()
     status: SideStatus | None = None
     trade: FirmTrade | None = None
+    labels: dict[bytes, str] = {}
 
     async def query(client: Queries, names: Names) -> Viewed[InstructionReasons]:
         nonlocal own, status, place, charges, trade
@@ -171,9 +175,12 @@ def instruction_show(
         status, place = await fetch_side_status(client, wanted), await fetch_place_of_trade(client, wanted)
         charges = (await client.instruction_charges(wanted)).statement
         trade = await fetch_firm_trade(client, wanted, account)
+        if not common.as_json:  # Allocations and added charges have accounts that the instruction lacks.
+            labels.update(await fetch_labels(client, identifiers_in((trade, charges))))
         return answer
 
     answer, names = read_view(common.directory, common.node, query, reader, at=at)
+    names = replace(names, labels={**labels, **names.labels})
     reasons = answer.statement
     found, line = reasons.told, reasons.told.line
     if common.as_json:
@@ -220,7 +227,7 @@ def instruction_show(
             ("participant", lambda each: who_text(names, each.account)),
             ("", lambda each: "affirmed" if each.affirmed else "not affirmed"),
             ("its code", lambda each: codes.get(each.account, "")),
-            ("", lambda each: "holds it" if each.holds else ""),
+            ("", lambda each: "holds it" if each.holds and line.processing != "cancelled" else ""),
             ("", lambda each: "wants to cancel" if each.wants_to_cancel else ""),
             ("", lambda each: missing_text(x, names.asset_label(x.asset)) if (x := short.get(each.account)) else ""),
         )

@@ -32,7 +32,8 @@ _HAS_CHARGES: Final = (
     "charge",
     (
         f"the payment may include it, but {CHARGES_AT_A_VENUE}. "
-        f'In a mapping, set charges = "separate", and ignore an amount that includes them. {STATE_CHARGES_HINT}'
+        'In a mapping, set charges = "separate", and ignore an amount that includes them. If no other amount is left, '
+        f"also set price_type. {STATE_CHARGES_HINT}"
     ),
 )
 
