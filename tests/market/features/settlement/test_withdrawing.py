@@ -296,3 +296,23 @@ def test_only_an_open_and_revocable_trade_can_be_kept():
     world.refuse("irrevocable", keep(sold, "a"), "a")
     assert bought(world) == 6
     world.refuse("instruction_closed", keep(sold, "a"), "a")
+
+
+@pytest.mark.parametrize("is_reported_first", [False, True])
+def test_a_broker_holds_and_releases_its_customers_side_before_and_after_the_link(is_reported_first):
+    world, trade, sold = market(), report(seller="a/1"), side("a", "S", seller="a/1")
+    send(world, *((trade, held(sold)) if is_reported_first else (held(sold), trade)))
+    assert state(world, trade.id).holds == 1
+    send(world, SetHold(sold.id, sold.by, False))
+    assert state(world, trade.id).holds == 0
+
+
+@pytest.mark.parametrize(
+    ("rules_version", "named", "party"),
+    [(9, "side", "a"), (10, "trade", "a"), (10, "side", "a/2"), (10, "side", "c")],
+    ids=["version 9", "the trade itself", "another account of the firm", "another firm"],
+)
+def test_only_the_sender_of_a_linked_side_holds_for_a_participant(rules_version, named, party):
+    world, made = market(rules_version), {"trade": report(seller="a/1"), "side": side("a", "S", seller="a/1")}
+    send(world, *made.values())
+    world.refuse("not_a_participant", SetHold(made[named].id, ACCOUNTS[party], True), party[0])

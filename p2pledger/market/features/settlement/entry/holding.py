@@ -6,17 +6,18 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
-from p2pledger.market.features.settlement.lifecycle.holds import set_hold
+from p2pledger.market.features.settlement.lifecycle.holds import acting_participant, set_hold
 from p2pledger.market.features.settlement.matching.linking import require_no_conflict
 from p2pledger.market.features.settlement.trade.record import load_participation
 from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import SetHold
 
 
 class SetHoldRule:
     """Puts an instruction on hold, or releases the hold. One participant's hold prevents settlement.
 
-    who may     a participant
+    who may     a participant. From rules version 10, also the sender of a linked side, for a participant with its keys
     signed by   party
     needs       an instruction that is not locked
     changes     the participant's hold flag
@@ -29,6 +30,9 @@ class SetHoldRule:
 
     def execute(self, books: Books, operation: SetHold, block: BlockContext) -> None:
         permissions.require(books, block, operation.party, operation.code)
-        part = load_participation(books, operation.instruction, operation.party)
+        account = operation.party
+        if block.has(Gate.SIDES_CAN_BE_WITHDRAWN):
+            account = acting_participant(books, operation.instruction, account)
+        part = load_participation(books, operation.instruction, account)
         require_no_conflict(books, part.trade, part.row)
         set_hold(books, block, part.trade, part.row, part.account, on=operation.on)

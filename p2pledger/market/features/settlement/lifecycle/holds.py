@@ -111,6 +111,19 @@ def _trades_to_hold(books: Books, block: BlockContext, trade: TradeId, holder: b
     ]
 
 
+def acting_participant(books: Books, identifier: bytes, account: bytes) -> bytes:
+    """Return the participant by which an account holds or releases an instruction.
+
+    A broker sends its customer's side from its main account, which takes no part in the venue's trade. It cannot know
+    whether the side has been linked by now. So it acts by the participant with its keys that takes over its hold.
+    """
+    named = require_instruction(books, identifier)
+    if named.is_principal or named.by != account:
+        return account
+    participant = _participant_for(books, TradeId(named.pair), account)
+    return participant if signer_of(books, participant) == signer_of(books, account) else account
+
+
 def _participant_for(books: Books, trade: TradeId, holder: bytes) -> bytes:
     """Return the participant that takes over an account's hold: that account, or else another of its firm."""
     signer = signer_of(books, holder)
