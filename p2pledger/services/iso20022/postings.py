@@ -251,9 +251,10 @@ class _Block:
         if moved.business_cause == _NET:  # A net may happen to equal one of its trades.
             return None
         candidates = self.settled.get((moved.source, moved.target, moved.asset, moved.amount), [])
-        fitting = [x for x in candidates if x.transaction == moved.transaction and moved.operation != "transfer"]
-        if moved.cause_id:
-            fitting = [each for each in fitting if moved.cause_id in each.identifiers]
+        if moved.cause_id:  # An event has the last transaction that wrote the instruction, which may be a later one.
+            fitting = [each for each in candidates if moved.cause_id in each.identifiers]
+        else:
+            fitting = [x for x in candidates if x.transaction == moved.transaction and moved.operation != "transfer"]
         if not fitting:
             return None
         found = next((each for each in fitting if each.piece.id.hex() == moved.reference), fitting[0])
