@@ -117,6 +117,7 @@ class ExecutedBlock:
         """Return the business causes of legs that settle together. ``venue``, if given, instructed them.
 
         ``charges`` are the numbers of the legs that are labelled so. If it is None, the fees are inferred.
+        A charge with the accounts and the money of a price gets the price's causes.
         """
         party = self.party
         # A venue that trades for its own account pays or receives a price.
@@ -130,13 +131,13 @@ class ExecutedBlock:
             {party(leg[end]) for leg in kind} for kind in (money, securities) for end in (0, 1)
         )
         flows = {(party(leg.giver), party(leg.taker)): leg.asset for leg in dealt}
-        causes = {}
+        causes: dict[Delivery, LegCauses] = {}
         for at, leg in enumerate(legs):
             deliverer, receiver, pays = party(leg.giver), party(leg.taker), self.is_money(leg.asset)
             if deliverer == receiver:
                 causes[leg] = BusinessCause.INTERNAL_TRANSFER, BusinessCause.INTERNAL_TRANSFER
             elif at in fees:
-                causes[leg] = BusinessCause.FEE, BusinessCause.FEE
+                causes.setdefault(leg, (BusinessCause.FEE, BusinessCause.FEE))
             elif pays and (deliverer in buyers or receiver in sellers):
                 causes[leg] = BusinessCause.TRADE_PURCHASE, BusinessCause.TRADE_SALE
             elif not pays and (receiver in payers or deliverer in payees):

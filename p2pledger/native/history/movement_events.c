@@ -193,7 +193,21 @@ static int read_side(struct terms *terms, const struct p2l_state *state, const u
     return p2l_instruction_read(state, id, side) && p2l_reference_of(side, name) && !(name->size > 9 && name->data[8] == '/');
 }
 
-/* 0 for an instruction that may be a part, an allocation or a novated side: its original decides. */
+/* Whether a fee has the accounts and the money of a price. Only the order of their movements tells them apart. */
+static int has_fee_like_price(const struct deal *deal)
+{
+    for (int i = 0; deal->fees != 0 && i < deal->count; i++)
+        for (int other = 0; other < i; other++) {
+            const struct p2l_leg *leg = &deal->legs[i], *earlier = &deal->legs[other];
+            if ((deal->fees >> i & 1) != (deal->fees >> other & 1) && is_same(leg->deliverer, earlier->deliverer) &&
+                is_same(leg->receiver, earlier->receiver) && memcmp(leg->asset, earlier->asset, 16) == 0)
+                return 1;
+        }
+    return 0;
+}
+
+/* 0 for an instruction that may be a part, an allocation or a novated side, since its original decides; and for one
+ * with a fee like its price. */
 static int read_terms(struct terms *terms, const struct p2l_events *events)
 {
     const struct p2l_instruction *row = &terms->sides[0];
@@ -210,7 +224,8 @@ static int read_terms(struct terms *terms, const struct p2l_events *events)
     }
     terms->deal.count = p2l_legs_of(events->after, terms->id, terms->deal.legs, MAX_LEGS);
     return terms->deal.count > 0 &&
-           classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : nullptr, p2l_has_defined_price(events->after, row));
+           classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : nullptr, p2l_has_defined_price(events->after, row)) &&
+           !has_fee_like_price(&terms->deal);
 }
 
 /* former_reference in settlement/views/firm_sides.py. */

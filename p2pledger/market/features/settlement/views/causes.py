@@ -8,6 +8,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
+from p2pledger.market.features.settlement.legs.charges import in_settlement_order
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     has_defined_price,
@@ -64,6 +65,8 @@ class _Terms:
 
     def __init__(self, block: ExecutedBlock, identifier: bytes) -> None:
         legs = _legs_with_causes(block, identifier)
+        if len(dict(legs)) < len(legs):  # A charge moves after a price between the same accounts.
+            legs = [legs[at] for at, _ in in_settlement_order(legs_of(block.after, identifier))]
         row = block.after.row(InstructionRow, identifier)
         legs += [(Delivery(x.giver, x.taker, x.asset), _FEE) for x in (row.added_charges if row else ())]
         self.references: dict[bytes, tuple[str, str]] = {}
@@ -99,7 +102,8 @@ def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Del
     own = block.causes_of(legs, row.by if row.origin is Origin.VENUE else b"", charges if has_labels else None)
     original = block.notes.get(identifier) or (block.original(identifier) if row.counterparty else None)
     if original is None or row.transformed_ms:
-        return [(leg, own[leg]) for leg in legs]
+        fees = [at for at in charges if BusinessCause.INTERNAL_TRANSFER not in own[legs[at]]]
+        return [(leg, _FEE if at in fees else own[leg]) for at, leg in enumerate(legs)]
     inherited = [causes for _, causes in _legs_with_causes(block, original.identifier)]
     return [  # A leg within one party is no longer internal once it passes through a central counterparty.
         (leg, own[leg] if BusinessCause.INTERNAL_TRANSFER in inherited[at] else inherited[at])
