@@ -3,19 +3,21 @@
     "a"      a firm, and its main account
     "a/1"    a customer's sub-account
 
-Trades with equal terms are the hard case of matching, since a side without a reference fits any of them.
-``is_determinate`` says when the sides carry enough to fix the result.
+``determinacy.py`` says which days have one right result.
 """
 
 from collections import Counter
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from fractions import Fraction
-from itertools import permutations
+from typing import NamedTuple
 
 FIRMS = ("a", "b", "c")
 VENUES = ("sse", "szse")
 PAYEES = ("tax", "agent")
+CLEARER, PAYING_AGENT, CENTRAL = "clearer", "paying-agent", "dealer"
 SECURITIES = ("bond", "share")
+SCARCE = "note"
+"""A security of which a seller has only some of what it sells, and the other traders nothing."""
 ROLES = ("seller", "buyer")
 CASHLESS = tuple(f"{firm}/3" for firm in FIRMS)
 """Customers with securities and no money."""
@@ -23,6 +25,18 @@ SHORT = "c"
 """A clearing member that has no shares."""
 CASH_UNIT = 100_000
 """Prices and dividends are multiples of this, and a day's charges and penalties add up to less than half of it."""
+
+HOLDS = HOLD_RELEASED, HOLD_KEPT = "hold released", "hold kept"
+"""A side is entered on hold."""
+WRONG_SIDE = "wrong side"
+"""A firm also enters its side at a wrong price and on hold, and cancels that one."""
+REQUESTS = REQUEST_WITHDRAWN, REQUEST_REFUSED = "request withdrawn", "request refused"
+"""A firm asks to cancel, and the request is ended. Then the other firm asks, which is not enough."""
+RESTS = REST_ARRIVES, REST_CANCELLED = "rest arrives", "rest cancelled"
+"""Parts settle on the trade date, and the rest is dealt with that afternoon."""
+INCIDENTS = (*HOLDS, WRONG_SIDE, *REQUESTS, *RESTS)
+ROUTES = TO_AGENT, FROM_CLEARER, THROUGH_VENUE = "to a paying agent", "half from a clearing firm", "through the venue"
+"""The ways of a price that the buyer does not simply pay to the seller. A venue that deals keeps one ``CASH_UNIT``."""
 
 
 def firm_of(account):
@@ -67,6 +81,14 @@ class Charge(Printed):
     amount: int
     stated_by: tuple[str, ...]
     """The instructions that list it: "report", "seller" and "buyer"."""
+    paid_by: str = ""
+    """Who is billed instead of the trading account: its "member", which is the firm's main account, or ``CLEARER``."""
+
+
+class Payment(NamedTuple):
+    payer: str
+    payee: str
+    amount: int
 
 
 @described
@@ -90,15 +112,45 @@ class Trade(Printed):
     charges: tuple[Charge, ...] = ()
     is_cancelled: bool = False
     """Whether it is cancelled on the trade date, after the firms have booked it."""
+    incident: str = ""
+    """One of ``INCIDENTS``."""
+    actor: str = "seller"
+    """The role that holds, errs or asks first."""
+    parts: tuple[int, ...] = ()
+    """The units of ``SCARCE`` that the seller has in the morning, and those that it gets in the afternoon."""
+    route: str = ""
+    """One of ``ROUTES``."""
+    is_marked: bool = False
+    """Whether its instructions mark the price and the charges even if they need not."""
+    venue_number: int = 0
+    """The number of another venue's trade that has the same reference."""
+    is_reported_twice: bool = False
 
     @property
-    def reference(self):
+    def name(self):
         return f"T{self.number}"
 
     @property
+    def reference(self):
+        return f"T{self.venue_number or self.number}"
+
+    @property
     def terms(self):
-        firms = firm_of(self.seller), firm_of(self.buyer)
-        return *firms, self.security, self.quantity, self.is_free_of_payment, self.settlement_day
+        return *map(self.trader, ROLES), self.security, self.quantity, self.is_free_of_payment, self.settlement_day
+
+    @property
+    def is_cross(self):
+        return firm_of(self.seller) == firm_of(self.buyer)
+
+    @property
+    def is_guaranteed(self):
+        """Whether the central counterparty performs if one of the two members does not."""
+        return self.market == "CCP" and {self.seller, self.buyer} <= set(FIRMS)
+
+    @property
+    def needs_marks(self):
+        """Whether a payment of the buyer could be the price or a charge."""
+        return bool(self.route) or (self.is_free_of_payment and any(x.payer == "buyer" for x in self.charges))
 
     @property
     def is_funded(self):
@@ -114,11 +166,43 @@ class Trade(Printed):
         shares = [(f"{self.buyer}/{number}", units) for number, units in enumerate(self.allocations, 1)]
         return shares or [(self.buyer, self.quantity)]
 
+    @property
+    def later_units(self):
+        """The lots of ``SCARCE`` that the seller gets in the afternoon."""
+        rest = [self.quantity - sum(self.parts)] if self.incident == REST_ARRIVES else []
+        return [*self.parts[1:], *rest]
+
     def account(self, role):
         return self.seller if role == "seller" else self.buyer
 
+    def trader(self, role):
+        """Return the sender of a role's side: its firm, or in a cross the account itself."""
+        return self.account(role) if self.is_cross else firm_of(self.account(role))
+
+    def settled_quantity(self, role):
+        """Return the units that a role has delivered or received at the close."""
+        if self.is_cancelled or not self.is_funded:
+            return 0
+        if self.incident == HOLD_KEPT and (role == self.actor or not self.is_guaranteed):
+            return 0
+        return sum(self.parts) if self.incident == REST_CANCELLED else self.quantity
+
     def cash_for(self, quantity):
         return 0 if self.is_free_of_payment else quantity * CASH_UNIT
+
+    def price_for(self, quantity, seller, buyer):
+        """Return the payments for a quantity that is delivered between these accounts."""
+        if not (cash := self.cash_for(quantity)):
+            return []
+        if self.route == FROM_CLEARER:
+            return [Payment(buyer, seller, cash // 2), Payment(CLEARER, seller, cash // 2)]
+        if self.route == THROUGH_VENUE:
+            return [Payment(buyer, self.venue, cash), Payment(self.venue, seller, cash - CASH_UNIT)]
+        return [Payment(buyer, PAYING_AGENT if self.route == TO_AGENT else seller, cash)]
+
+    def payer_of(self, charge):
+        account = self.account(charge.payer)
+        return firm_of(account) if charge.paid_by == "member" else charge.paid_by or account
 
     def payee_of(self, charge):
         return {"venue": self.venue, "broker": firm_of(self.account(charge.payer))}.get(charge.payee, charge.payee)
@@ -132,155 +216,89 @@ class Day(Printed):
     """The security that pays ``CASH_UNIT`` for each unit. The day is its record date."""
     split: str = ""
     """The security that is split two for one at the end of the day."""
+    is_closed: bool = False
+    """Whether each member of the network may read only its own business."""
 
     @property
     def is_funded(self):
         return all(trade.is_funded for trade in self.trades)
 
-    @property
-    def settling_trades(self):
-        return [trade for trade in self.trades if trade.is_funded and not trade.is_cancelled]
-
     def equals_of(self, trade):
         return [each for each in self.trades if each.terms == trade.terms]
+
+    def blocks_before(self, trade):
+        """Return the blocks that have an allocation with the terms of a trade."""
+        return [
+            block
+            for block in self.trades
+            if any(replace(block, quantity=quantity).terms == trade.terms for quantity in block.allocations)
+        ]
 
 
 # The books
 
 
+def payments_of(trade, charge, quantity):
+    """Return the payments of a charge once ``quantity`` has settled. It is due pro rata, rounded down.
+
+    Those who receive the securities share the buyer's own charges in the same way. The last bears the remainder.
+    """
+    due, payee = int(Fraction(charge.amount * quantity, trade.quantity)), trade.payee_of(charge)
+    if charge.payer == "seller" or charge.paid_by:
+        return [Payment(trade.payer_of(charge), payee, due)]
+    *others, (last, _) = trade.receipts
+    shares = [Payment(account, payee, int(Fraction(due * units, trade.quantity))) for account, units in others]
+    return [*shares, Payment(last, payee, due - sum(each.amount for each in shares))]
+
+
 def charge_payments(day):
-    """Return the change of each account's money by the charges of the trades that settle, each paid once."""
+    """Return the change of each account's money by the day's charges, each paid once."""
     changes = Counter()
-    for trade in day.settling_trades:
+    for trade in day.trades:
         for charge in trade.charges:
-            for payer, amount in _shares_of(trade, charge):
+            for payer, payee, amount in payments_of(trade, charge, trade.settled_quantity(charge.payer)):
                 changes[payer, "cash"] -= amount
-                changes[trade.payee_of(charge), "cash"] += amount
+                changes[payee, "cash"] += amount
     return changes
 
 
-def _shares_of(trade, charge):
-    """Return the accounts that bear a charge, with their amounts.
+def rounding_bounds(day):
+    """Return by how much each account's money may differ from the books.
 
-    Those who receive the securities share the buyer's charges pro rata, rounded down. The last bears the remainder.
+    A trade's own charge is rounded in each of n parts, and an added one once. They differ by less than n units.
     """
-    if charge.payer == "seller":
-        return [(trade.seller, charge.amount)]
-    *others, (last, _) = trade.receipts
-    shares = [(account, int(Fraction(charge.amount * quantity, trade.quantity))) for account, quantity in others]
-    return [*shares, (last, charge.amount - sum(amount for _, amount in shares))]
+    bounds = Counter()
+    for trade in day.trades:
+        for charge in trade.charges if trade.incident == REST_CANCELLED else ():
+            for account in trade.payer_of(charge), trade.payee_of(charge):
+                bounds[account, "cash"] += len(trade.parts) - 1
+    return bounds
+
+
+def deliveries_of(trade):
+    """Return a trade's deliveries until the close, as (deliverer, receiver, units)."""
+    delivered, received = map(trade.settled_quantity, ROLES)
+    if delivered != received:
+        return [(trade.seller, CENTRAL, delivered), (CENTRAL, trade.buyer, received)]
+    receipts = trade.receipts if received == trade.quantity else [(trade.buyer, received)]
+    return [(trade.seller, *each) for each in receipts]
 
 
 def closing_holdings(day, opening):
-    """Return each holding after a funded day's uncancelled trades have settled once. Buyers get the dividend."""
+    """Return each holding after a funded day's trades have settled as far as they can. Buyers get the dividend."""
     holdings = Counter(opening)
     holdings.update(charge_payments(day))
-    for trade in day.settling_trades:
-        for buyer, quantity in trade.receipts:
-            cash = trade.cash_for(quantity)
-            holdings.update({(buyer, trade.security): quantity, (trade.seller, "cash"): cash})
-            holdings.subtract({(trade.seller, trade.security): quantity, (buyer, "cash"): cash})
+    for trade in day.trades:
+        holdings[trade.seller, SCARCE] += sum(trade.later_units)
+        for seller, buyer, quantity in deliveries_of(trade):
+            holdings[seller, trade.security] -= quantity
+            holdings[buyer, trade.security] += quantity
+            for payer, payee, amount in trade.price_for(quantity, seller, buyer):
+                holdings[payer, "cash"] -= amount
+                holdings[payee, "cash"] += amount
     for (account, asset), units in list(holdings.items()):
         if asset == day.dividend:
             holdings[account, "cash"] += units * CASH_UNIT
         if asset == day.split:
             holdings[account, asset] += units
     return holdings
-
-
-# Days that have one right result
-
-
-def is_determinate(day):
-    """Return whether the day's instructions are consistent, and fix who gets what."""
-    return all(_is_consistent(trade) and _can_be_told_apart(day.equals_of(trade)) for trade in day.trades)
-
-
-def _is_consistent(trade):
-    if not trade.venue and len(trade.sides) < 2:
-        return False
-    if trade.allocations and not trade.settlement_day:  # A block is allocated before it is due.
-        return False
-    if trade.is_cancelled and (trade.allocations or not trade.settlement_day):
-        return False
-    for side in trade.sides.values():
-        if side.books_allocations and not (trade.allocations and trade.venue and side.has_reference):
-            return False
-    return all(_is_stated_by_its_payer(trade, charge) for charge in trade.charges)
-
-
-def _is_stated_by_its_payer(trade, charge):
-    """A charge needs its payer's consent: its own side, or its authority to the venue that reports the charge."""
-    stating = set(charge.stated_by) - {"report"}
-    if any(role not in trade.sides or trade.sides[role].books_allocations for role in stating):
-        return False
-    if not trade.venue and ("report" in charge.stated_by or charge.payee == "venue"):
-        return False
-    if charge.payee == "broker" and ("/" not in trade.account(charge.payer) or len(stating) > 1):
-        return False
-    if trade.is_free_of_payment and (charge.payer == "buyer" or trade.seller in CASHLESS):
-        return False  # The buyer's payment would be the price, and the seller has no proceeds.
-    if stating - {charge.payer}:
-        return charge.payer in stating and (not trade.venue or "report" in charge.stated_by)
-    return True
-
-
-def _can_be_told_apart(equals):
-    """Sides without references may take each other's counterparts. That must make no difference."""
-    if len(equals) == 1:
-        return True
-    if any(trade.allocations or trade.is_cancelled or not trade.is_funded for trade in equals):
-        return False
-    if all(side.has_reference for trade in equals for side in trade.sides.values()):
-        return True
-    on_venue, otc = [each for each in equals if each.venue], [each for each in equals if not each.venue]
-    for trades in on_venue, otc:
-        if not _is_uniform((trade.charges, trade.market) for trade in trades):
-            return False
-        if not all(_has_one_practice(trades, role) for role in ROLES):
-            return False
-    return not can_cross(equals) or _are_interchangeable(on_venue, otc)
-
-
-def _has_one_practice(trades, role):
-    """A firm's sides of equal trades must give the same details, or a vague one could strand a precise one."""
-    return _is_uniform(_details(trade, role) for trade in trades)
-
-
-def _details(trade, role):
-    if (side := trade.sides.get(role)) is None:
-        return None
-    names_venue = bool(trade.venue) and side.has_place
-    names_customer = side.names_client and "/" in trade.account(other_role(role))
-    # In a link by terms, the main account stands for any account of its firm.
-    fits_any_account = bool(trade.venue) and not side.has_reference and "/" not in trade.account(role)
-    return side.has_reference, names_venue, names_customer, fits_any_account
-
-
-def can_cross(equals):
-    """Return whether a side of a venue's trade can pair with a side of another trade, before the report has come."""
-    for one, other in permutations(equals, 2):
-        halves = (one, one.sale), (other, other.purchase)
-        if (one.venue or other.venue) and all(side and not (trade.venue and side.has_place) for trade, side in halves):
-            if not (one.sale.has_reference and other.purchase.has_reference):
-                return True
-    return False
-
-
-def _are_interchangeable(on_venue, otc):
-    """A pair binds both firms, so the trades that it could stand for must be alike in everything."""
-    trades = on_venue + otc
-    if not _is_uniform((each.seller, each.buyer, each.market) for each in trades):
-        return False
-    if not _is_uniform(each.venue for each in on_venue):
-        return False
-    if not otc:
-        return True
-    sides = [side for trade in trades for side in (trade.sale, trade.purchase)]
-    is_anonymous = all(side and not side.has_reference for side in sides)
-    is_unplaced = is_anonymous and not any(trade.sale.has_place or trade.purchase.has_place for trade in on_venue)
-    return is_unplaced and all(charge.stated_by == ("report",) for trade in trades for charge in trade.charges)
-
-
-def _is_uniform(values):
-    return len(set(values)) <= 1

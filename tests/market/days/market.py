@@ -1,11 +1,12 @@
 """The market in which every day begins, and the operations that state a day's business."""
 
 from copy import copy
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
 
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.contracts import PublishValue
@@ -13,25 +14,32 @@ from p2pledger.primitives.market.fails import (
     EU_2017_389,
     AllocateBlock,
     Allocation,
+    AllowPartial,
     AuthorisePenalties,
     Categorised,
     SetFailRules,
 )
-from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin, own_reference_salt
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, LegLabel, Origin, own_reference_salt
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.market.parties import AccountKind, OpenSubAccount, RegisterAccount, Tier
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
-from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from p2pledger.primitives.policies import Policy
+from tests.market.closing import close
 from tests.market.days.day import (
     CASH_UNIT,
     CASHLESS,
+    CENTRAL,
+    CLEARER,
     FIRMS,
     PAYEES,
+    PAYING_AGENT,
     ROLES,
+    SCARCE,
     SECURITIES,
     SHORT,
+    THROUGH_VENUE,
     VENUES,
     firm_of,
     other_role,
@@ -42,8 +50,7 @@ from tests.market.trading import TODAY, at, calendar
 
 MARKETS = ("GROSS", "REAL", "NET", "CASH", "CCP")
 """Calendars: gross; real time; netted; gross deliveries against net cash; netted with a central counterparty."""
-ASSETS = {"bond": BOND, "share": SHARE, "cash": CASH}
-CENTRAL = "dealer"
+ASSETS = {"bond": BOND, "share": SHARE, SCARCE: asset_id("US5949181045@CSDC"), "cash": CASH}
 TOLERANCE = 2
 UNITS = 1_000
 """What an account has of each security, which is more than it sells in a day."""
@@ -54,15 +61,28 @@ _OPENINGS = {
     for name in _CUSTOMERS
 }
 TRADERS = (*FIRMS, *_CUSTOMERS)
-ACCOUNTS = {name: account(name) for name in (*FIRMS, *VENUES, *PAYEES, CENTRAL)}
+ACCOUNTS = {name: account(name) for name in (*FIRMS, *VENUES, *PAYEES, CENTRAL, CLEARER, PAYING_AGENT)}
 ACCOUNTS |= {name: opening.id for name, opening in _OPENINGS.items()}
 _ISSUER, _CSDC, _PUBLISHER = map(account, ("issuer", "csdc", "auditor"))
+
+
+@dataclass
+class ChainWorld(World):
+    """A world that keeps each block's header, batches, earlier state and outcome."""
+
+    chain: tuple = ()
+
+    def outcome(self, transactions, *, at_ms=None):
+        before = self.version
+        outcome = super().outcome(transactions, at_ms=at_ms)
+        self.chain += ((self._header(), self.batches, before, outcome),)
+        return outcome
 
 
 def _assets():
     yield Define(CASH, AssetKind.MONEY, 2, account("icbc"), "Yuan"), "icbc"
     yield Issue(CASH, _ISSUER, 10**12), "icbc"
-    for name in SECURITIES:
+    for name in (*SECURITIES, SCARCE):
         yield Define(ASSETS[name], AssetKind.SECURITY, 0, _ISSUER, name), "csdc", "issuer"
         yield PublishValue(_PUBLISHER, asset_text(ASSETS[name]), TODAY, str(CASH_UNIT // 100)), "auditor"
         yield from ((SetVenue(_CSDC, ASSETS[name], ACCOUNTS[venue], True), "csdc") for venue in VENUES)
@@ -72,12 +92,14 @@ def _accounts():
     for firm in FIRMS:
         yield RegisterAccount(ACCOUNTS[firm], ACCOUNTS[firm], _CSDC, Tier.BROKER, AccountKind.OMNIBUS), firm, "csdc"
     yield from ((opening, firm_of(name)) for name, opening in _OPENINGS.items())
-    for name in TRADERS:
+    for name in (*TRADERS, CLEARER):
         yield from ((AuthoriseVenue(ACCOUNTS[name], ACCOUNTS[venue], True), firm_of(name)) for venue in VENUES)
     for name in (*TRADERS, CENTRAL):
         held = [each for each in SECURITIES if (name, each) != (SHORT, "share")]
         yield from ((Issue(ASSETS[each], ACCOUNTS[name], UNITS), "issuer") for each in held)
-    for name in (*TRADERS, *VENUES, CENTRAL):
+        yield AllowPartial(ACCOUNTS[name], True, asset=ASSETS[SCARCE]), firm_of(name)
+    yield Issue(ASSETS[SCARCE], ACCOUNTS[CENTRAL], UNITS), "issuer"
+    for name in (*TRADERS, *VENUES, CENTRAL, CLEARER):
         if name not in CASHLESS:
             yield Issue(CASH, ACCOUNTS[name], 10 * UNITS * CASH_UNIT), "icbc"
 
@@ -104,22 +126,25 @@ def _penalties():
 
 
 @cache
-def _founded(rules_version, has_penalties):
-    roles = dict.fromkeys(FIRMS, "broker") | dict.fromkeys(PAYEES, "investor") | {"szse": "venue"}
+def _founded(rules_version, has_penalties, is_closed):
+    roles = dict.fromkeys((*FIRMS, CLEARER), "broker") | dict.fromkeys((*PAYEES, PAYING_AGENT), "investor")
+    roles |= {"szse": "venue"}
     roles |= {f"customer-{name[0]}{name[-1]}": "investor" for name in _CUSTOMERS}
     members = [Member(name, Policy.of(key(name).public_key), (role,)) for name, role in roles.items()]
-    world = World(replace(genesis(), members=(*genesis().members, *members)).check(), rules_version=rules_version)
+    world = ChainWorld(replace(genesis(), members=(*genesis().members, *members)).check(), rules_version=rules_version)
     world.checked = world.witnessed = False
     steps = [*_assets(), *_accounts(), *_markets(), *(_penalties() if has_penalties else ())]
     for step, receipt in zip(steps, world.block(*(world.signed(*step) for step in steps)), strict=True):
         assert receipt.succeeded, (step, receipt)
+    if is_closed:
+        close(world)
     world.pass_days((at(TODAY, 9) - world.now_ms) / at(1))
     return world
 
 
-def founded(rules_version, has_penalties=False):
+def founded(rules_version, has_penalties=False, is_closed=False):
     """Return a new world at 9:00. Its blocks run once, in the compiled core. Penalties make each cut-off dear."""
-    return copy(_founded(rules_version, has_penalties))
+    return copy(_founded(rules_version, has_penalties, is_closed))
 
 
 # Operations
@@ -143,29 +168,39 @@ def _dividend_of(day):
     return AnnounceAction(_ISSUER, b"dividend".ljust(16), *terms)
 
 
-def report_of(trade):
-    legs = _legs(trade, "report", {"seller": trade.seller, "buyer": trade.buyer}, trade.quantity)
-    sender = ACCOUNTS[trade.venue], trade.reference.encode().ljust(16), Origin.VENUE, b""
-    return Instruct(*sender, trade.reference, TODAY, TODAY + trade.settlement_day, trade.market, 0, len(legs), legs)
+def issue_to_seller(trade, units):
+    return Issue(ASSETS[SCARCE], ACCOUNTS[trade.seller], units)
 
 
-def sides_of(trade, role, has_places):
-    """Yield a firm's instructions for a trade. Rules without ``has_places`` know no place of trade."""
+def report_id(trade):
+    return report_of(trade, Gate.FIRMS_MATCH.since).id
+
+
+def report_of(trade, rules_version, *, is_repeat=False):
+    legs, marks = _legs(trade, "report", {"seller": trade.seller, "buyer": trade.buyer}, trade.quantity, rules_version)
+    sender = ACCOUNTS[trade.venue], f"{trade.name}{' again' * is_repeat}".encode().ljust(16), Origin.VENUE, b""
+    dates = TODAY, TODAY + trade.settlement_day
+    return Instruct(*sender, trade.reference, *dates, trade.market, 0, len(legs), legs, **marks)
+
+
+def sides_of(trade, role, rules_version):
+    """Yield a firm's instructions for a trade, with the fields that a rules version knows."""
     side, other = trade.sides[role], other_role(role)
-    bookings = [(trade.reference, trade.buyer, trade.quantity)]
+    bookings = [("", trade.buyer, trade.quantity)]
     if side.books_allocations:
-        bookings = [(f"{trade.reference}/{number}", *each) for number, each in enumerate(trade.receipts, 1)]
-    for reference, buyer, quantity in bookings:
+        bookings = [(f"/{number}", *each) for number, each in enumerate(trade.receipts, 1)]
+    for suffix, buyer, quantity in bookings:
         accounts = {"seller": trade.seller, "buyer": buyer}
         if not side.names_client:
-            accounts[other] = firm_of(accounts[other])
-        own_reference, legs = f"{role.upper()}-{reference}", _legs(trade, role, accounts, quantity)
+            accounts[other] = trade.trader(other)
+        own_reference = f"{role.upper()}-{trade.name}{suffix}"
+        legs, marks = _legs(trade, role, accounts, quantity, rules_version)
         yield Instruct(
-            ACCOUNTS[firm_of(accounts[role])],
+            ACCOUNTS[trade.trader(role)],
             own_reference_salt(own_reference),
             Origin.PARTY,
-            ACCOUNTS[firm_of(accounts[other])],
-            reference if side.has_reference else "",
+            ACCOUNTS[trade.trader(other)],
+            trade.reference + suffix if side.has_reference else "",
             TODAY,
             TODAY + trade.settlement_day,
             trade.market,
@@ -173,8 +208,23 @@ def sides_of(trade, role, has_places):
             len(legs),
             legs,
             own_reference,
-            **(place_of(trade) if side.has_place and has_places else {}),
+            **(place_of(trade) if side.has_place and Gate.PLACE_OF_TRADE.applies(rules_version) else {}),
+            **marks,
         )
+
+
+def role_of(instruction):
+    """Return the role of a side's sender; empty for a report."""
+    return instruction.own_reference.partition("-")[0].lower()
+
+
+def wrong_side_of(trade, rules_version):
+    """Return a side that names its trade, but has a tenth more cash."""
+    precise = replace(trade.sides[trade.actor], has_reference=True, has_place=True)
+    (side,) = sides_of(replace(trade, sale=precise, purchase=precise), trade.actor, rules_version)
+    delivery, price, *others = side.legs
+    legs, reference = (delivery, replace(price, amount=price.amount * 11 // 10), *others), f"WRONG-{trade.name}"
+    return replace(side, salt=own_reference_salt(reference), own_reference=reference, legs=legs)
 
 
 def place_of(trade):
@@ -186,13 +236,21 @@ def allocation_of(trade, block):
     return AllocateBlock(block, ACCOUNTS[trade.buyer], ASSETS[trade.security], shares, (ACCOUNTS[trade.seller],))
 
 
-def _legs(trade, sender, accounts, quantity):
-    seller, buyer = (ACCOUNTS[accounts[role]] for role in ROLES)
-    legs = [Leg(seller, buyer, ASSETS[trade.security], quantity)]
-    if cash := trade.cash_for(quantity):
-        legs.append(Leg(buyer, seller, CASH, cash + trade.rounding * (sender == "buyer")))
+def _legs(trade, sender, accounts, quantity, rules_version):
+    """Return the legs that a sender states, and the field with their marks if it gives any."""
+    seller, buyer = (accounts[role] for role in ROLES)
+    marked = [(Leg(ACCOUNTS[seller], ACCOUNTS[buyer], ASSETS[trade.security], quantity), LegLabel.DELIVERY)]
+    for payer, payee, amount in trade.price_for(quantity, seller, buyer):
+        # A firm does not know the price between a dealing venue and the other firm.
+        if trade.route != THROUGH_VENUE or sender == "report" or accounts[sender] in (payer, payee):
+            payment = Leg(ACCOUNTS[payer], ACCOUNTS[payee], CASH, amount + trade.rounding * (sender == "buyer"))
+            marked.append((payment, LegLabel.PRICE))
     for charge in trade.charges:
         if sender in charge.stated_by:
-            ends = ACCOUNTS[accounts[charge.payer]], ACCOUNTS[trade.payee_of(charge)]
-            legs.append(Leg(*(ends if charge.amount > 0 else reversed(ends)), CASH, abs(charge.amount)))
-    return tuple(legs)
+            payer = trade.payer_of(charge) if charge.paid_by else accounts[charge.payer]
+            ends = ACCOUNTS[payer], ACCOUNTS[trade.payee_of(charge)]
+            payment = Leg(*(ends if charge.amount > 0 else reversed(ends)), CASH, abs(charge.amount))
+            marked.append((payment, LegLabel.CHARGE))
+    legs, labels = zip(*marked, strict=True)
+    has_marks = (trade.is_marked or trade.needs_marks) and Gate.DEFINED_PRICE.applies(rules_version)
+    return legs, {"labels": labels} if has_marks else {}

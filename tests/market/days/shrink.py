@@ -3,7 +3,7 @@
 from dataclasses import MISSING, fields, replace
 
 from tests.market.days.checks import check
-from tests.market.days.day import is_determinate
+from tests.market.days.determinacy import is_determinate
 
 ORDERS = 4
 """A smaller day is shuffled differently, so each is tried in several orders."""
@@ -11,10 +11,10 @@ ORDERS = 4
 
 def shrink(day, rules_version, name):
     """Return the smallest day found that still fails the check of this name, and the lines of that finding."""
-    lines = check(day, rules_version).findings[name]
+    lines = check(day, rules_version, [name]).findings[name]
     while True:
         for candidate in _candidates(day):
-            if found := check(candidate, rules_version).findings.get(name):
+            if found := check(candidate, rules_version, [name]).findings.get(name):
                 day, lines = candidate, found
                 break
         else:
@@ -32,7 +32,7 @@ def _smaller_days(day):
         yield replace(day, trades=tuple(day.equals_of(trade)))
     for trade in day.trades:
         yield replace(day, trades=tuple(each for each in day.trades if each != trade))
-    yield from (replace(day, dividend=""), replace(day, split=""))
+    yield from (replace(day, dividend=""), replace(day, split=""), replace(day, is_closed=False))
     for charge in dict.fromkeys(charge for trade in day.trades for charge in trade.charges):
         trades = (replace(each, charges=tuple(x for x in each.charges if x != charge)) for each in day.trades)
         yield replace(day, trades=tuple(trades))

@@ -3,8 +3,20 @@
 from collections import Counter
 from itertools import takewhile
 
-from tests.market.days.day import CASHLESS, ROLES, can_cross
-from tests.market.days.market import ACCOUNTS, CENTRAL, MARKETS
+from tests.market.days.day import (
+    CASHLESS,
+    CENTRAL,
+    CLEARER,
+    HOLD_KEPT,
+    HOLDS,
+    INCIDENTS,
+    REST_CANCELLED,
+    ROLES,
+    ROUTES,
+    firm_of,
+)
+from tests.market.days.determinacy import can_cross
+from tests.market.days.market import ACCOUNTS, MARKETS
 
 _SIDES = {
     (True, True, True): "venue and reference",
@@ -26,10 +38,35 @@ SITUATIONS = {
         "a report repeats a pair",
         "a report is separate",
     ),
-    "blocks": ("with a buyer's charge that may be added",),
+    "blocks": ("with a buyer's charge that may be added", "before a trade that equals an allocation"),
     "cancelled trades": ("at a venue", "OTC", "with a charge that may be added"),
-    "charges": ("by the report alone", "by one side", "by both sides", "rebate", "seller without cash", "of a block"),
-    "equal trades": ("at venues", "OTC", "of both kinds", "whose sides can cross", "between other customers"),
+    "charges": (
+        "by the report alone",
+        "by one side",
+        "by both sides",
+        "rebate",
+        "seller without cash",
+        "of a block",
+        "billed to the member",
+        "billed to a clearing firm",
+        "of two payers of one firm",
+        "of the receiver of a free delivery",
+    ),
+    "crosses": ("at a venue", "OTC"),
+    "equal trades": (
+        "at venues",
+        "OTC",
+        "of both kinds",
+        "whose sides can cross",
+        "between other customers",
+        "of a firm and its customer, without references",
+        "of which one is held",
+    ),
+    "incidents": (*INCIDENTS, "a held trade is novated", "a rest is cancelled after several parts"),
+    "networks": ("open", "closed"),
+    "prices": ("marked", "unmarked", *ROUTES),
+    "reports": ("repeated", "repeated after sides without references", "with another venue's reference"),
+    "upgrades": ("between messages", "after the settlement time"),
     "fails": ("penalised", "novated"),
     "markets": MARKETS,
     "orders": (
@@ -39,11 +76,12 @@ SITUATIONS = {
         "a report in a pair's place",
         "a pair before its allocation",
         "a linked side",
+        "a conflicting side is withdrawn",
     ),
     "sides": (*_SIDES.values(), "none", "of an allocation", "of a transfer between named customers"),
 }
 """A run of ``SEEDS_FOR_ALL`` seeds or more must reach each of these."""
-SEEDS_FOR_ALL = 100
+SEEDS_FOR_ALL = 200
 
 
 def missing_situations(counts):
@@ -52,23 +90,44 @@ def missing_situations(counts):
     ]
 
 
-def count_situations(day, funded_runs, whole_run):
+def count_situations(day, funded_runs):
     counts = Counter({("actions", "dividend"): bool(day.dividend), ("actions", "split"): bool(day.split)})
+    counts["networks", "closed" if day.is_closed else "open"] += 1
     for trade in day.trades:
-        counts.update(_of_trade(trade))
+        counts.update([*_of_trade(trade), *_of_charges(trade)])
+        counts["blocks", "before a trade that equals an allocation"] += bool(day.blocks_before(trade))
         if (equals := day.equals_of(trade))[0] == trade and len(equals) > 1:
             counts.update(("equal trades", name) for name in _of_equals(equals))
     for run in funded_runs:
+        counts.update(run.counts)
         counts.update(("orders", name) for name in _of_order(run))
-    if not day.is_funded:
-        opening, closing = (whole_run.holdings[time][CENTRAL, "share"] for time in ("opening", "closing"))
-        counts["fails", "novated"] += closing < opening
-        counts["fails", "penalised"] += any(line.debtor != ACCOUNTS[CENTRAL] for line in whole_run.penalties())
     return counts
+
+
+def count_fails(run):
+    if run.day.is_funded:
+        return Counter()
+    opening, closing = (run.holdings[time][CENTRAL, "share"] for time in ("opening", "closing"))
+    is_penalised = any(line.debtor != ACCOUNTS[CENTRAL] for line in run.penalties())
+    return Counter({("fails", "novated"): closing < opening, ("fails", "penalised"): is_penalised})
 
 
 def _of_trade(trade):
     yield "markets", trade.market
+    yield "prices", trade.route or ("marked" if trade.is_marked or trade.needs_marks else "unmarked")
+    if trade.is_cross:
+        yield "crosses", "at a venue" if trade.venue else "OTC"
+    if trade.incident:
+        yield "incidents", trade.incident
+    if trade.incident == HOLD_KEPT and trade.is_guaranteed:
+        yield "incidents", "a held trade is novated"
+    if trade.incident == REST_CANCELLED and len(trade.parts) > 1:
+        yield "incidents", "a rest is cancelled after several parts"
+    if trade.venue_number:
+        yield "reports", "with another venue's reference"
+    if trade.is_reported_twice:
+        is_anonymous = len(trade.sides) == 2 and not any(side.has_reference for side in trade.sides.values())
+        yield "reports", "repeated after sides without references" if is_anonymous else "repeated"
     # A charge that only one instruction states is an added one, if another instruction has become the trade.
     added = [charge for charge in trade.charges if trade.sides and len(charge.stated_by) == 1]
     if trade.allocations and any(charge.payer == "buyer" for charge in added):
@@ -83,12 +142,22 @@ def _of_trade(trade):
             yield "sides", "of an allocation"
         if side and trade.is_free_of_payment:
             yield "sides", "of a transfer between named customers"
+
+
+def _of_charges(trade):
+    routes = {(firm_of(trade.payer_of(charge)), trade.payee_of(charge)) for charge in trade.charges}
+    if len(routes) < len(trade.charges):
+        yield "charges", "of two payers of one firm"
     for charge in trade.charges:
+        if charge.paid_by:
+            yield "charges", "billed to a clearing firm" if charge.paid_by == CLEARER else "billed to the member"
+        if trade.is_free_of_payment and charge.payer == "buyer":
+            yield "charges", "of the receiver of a free delivery"
         sides = len(set(charge.stated_by) - {"report"})
         yield "charges", ("by the report alone", "by one side", "by both sides")[sides]
         if charge.amount < 0:
             yield "charges", "rebate"
-        elif trade.account(charge.payer) in CASHLESS:
+        elif trade.payer_of(charge) in CASHLESS:
             yield "charges", "seller without cash"
         if trade.allocations:
             yield "charges", "of a block"
@@ -101,6 +170,12 @@ def _of_equals(equals):
         yield "whose sides can cross"
     if len({(trade.seller, trade.buyer) for trade in equals}) > 1:
         yield "between other customers"
+    if any(trade.incident in HOLDS for trade in equals):
+        yield "of which one is held"
+    for role in ROLES:
+        anonymous = [x for x in equals if x.venue and role in x.sides and not x.sides[role].has_reference]
+        if len({"/" in trade.account(role) for trade in anonymous}) == 2:
+            yield "of a firm and its customer, without references"
 
 
 def _of_order(run):
