@@ -1,7 +1,8 @@
 """Fee legs, which a closed network shows only to their two ends and to whoever stated them.
 
-A *fee* is a leg that is labelled as a charge (``labels.py``), or a cash leg to or from the venue that made the
-instruction. That covers the two prices of a venue that deals. A price paid to the seller's agent is no fee.
+A *fee* is a leg that is labelled as a charge (``labels.py``), or a cash leg to or from a venue that has made the
+instruction or is no trader in it. That covers the two prices of a venue that deals, also in the firms' sides. A price
+paid to the seller's agent is no fee.
 
 An instruction from before rules version 10 may lack labels. There a leg that looks like a charge is a fee too: cash
 for a party that delivers nothing, from a party that also has a leg to another deliverer.
@@ -13,7 +14,7 @@ from collections.abc import Sequence
 from functools import cache, partial
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.features.settlement.legs.charges import charge_key, charges_of
 from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
 from p2pledger.market.features.settlement.legs.labels import default_labelling, with_labels
@@ -30,6 +31,7 @@ from p2pledger.primitives.market.instructions import (
     legs_digest,
     terms_digest,
 )
+from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.schema.schemas import Operation
 
 
@@ -137,4 +139,12 @@ def _fees(books: Books, venue: bytes, legs: Sequence[LegRow], *, is_complete: bo
     charges = {index for index, leg in enumerate(legs) if leg.is_charge}
     if not is_labelled:
         return charges.union(fee_legs(firm, is_cash, venue, legs))
-    return charges | {at for at, leg in payments.items() if venue and firm(venue) in (firm(leg.giver), firm(leg.taker))}
+    traders = {firm(end) for at, leg in enumerate(legs) if at not in payments for end in (leg.giver, leg.taker)}
+
+    def is_venue(account: bytes) -> bool:
+        if venue and firm(account) == firm(venue):
+            return True
+        # A side can state its price with a venue that deals, and name no place of trade.
+        return bool(traders) and firm(account) not in traders and has_role(books, account, Role.VENUE)
+
+    return charges | {at for at, leg in payments.items() if is_venue(leg.giver) or is_venue(leg.taker)}

@@ -41,8 +41,11 @@ def bits_of(books: Books, key: TradeKey, firms: list[bytes]) -> int:
     return sum({key.bit_of(books, firm) for firm in firms})
 
 
-def pass_bookings(books: Books, block: BlockContext, trade: TradeId) -> bool:
-    """Pass a trade's bookings to its allocations, and to theirs. Return False if there are too many to finish."""
+def pass_bookings(books: Books, block: BlockContext, trade: TradeId, *, ends_doubts: bool = True) -> bool:
+    """Pass a trade's bookings to its allocations, and to theirs. Return False if there are too many to finish.
+
+    With ``ends_doubts``, the booking firms' sides that are in doubt about an allocation are placed again.
+    """
     blocks = [trade]
     for each in blocks:
         if not (allocations := allocations_of(books, each)):
@@ -52,12 +55,14 @@ def pass_bookings(books: Books, block: BlockContext, trade: TradeId) -> bool:
         add_search_work(block, len(allocations) * SEARCH_STEP_WORK)
         firms = booking_firms(books, each)
         for allocation in allocations:
-            _note_bookings(books, block, allocation, firms)
+            _note_bookings(books, block, allocation, firms, ends_doubts=ends_doubts)
         blocks += allocations
     return True
 
 
-def _note_bookings(books: Books, block: BlockContext, allocation: TradeId, firms: list[bytes]) -> None:
+def _note_bookings(
+    books: Books, block: BlockContext, allocation: TradeId, firms: list[bytes], *, ends_doubts: bool
+) -> None:
     """List an allocation again, now that these firms have booked its block."""
     row = require_instruction(books, allocation)
     if not is_live(books, allocation, row) or (key := subject_of(books, allocation, row)) is None:
@@ -68,5 +73,5 @@ def _note_bookings(books: Books, block: BlockContext, allocation: TradeId, firms
     unlist_by_terms(books, terms, allocation, *UNBOOKED)
     list_trade(books, key, allocation, row, kept, bits)
     list_by_terms(books, key, allocation, row, kept, is_reported=True)
-    for bit in (each for each in (1, 2) if each & bits):
+    for bit in (each for each in (1, 2) if ends_doubts and each & bits):
         end_doubts(books, block, terms, bit, allocation)

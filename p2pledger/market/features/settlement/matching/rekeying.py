@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.rows import (
     IsoReason,
     MatchingUpgrade,
     Processing,
+    Situation,
     TradeId,
     legs_of,
     require_instruction,
@@ -41,6 +42,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     find_listing,
     key_of,
     list_by_terms,
+    list_linked_report,
     list_report,
     subject_of,
 )
@@ -55,10 +57,11 @@ from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 lazy from p2pledger.market.features.settlement.lifecycle.ending import terminate
+lazy from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm
 lazy from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
 lazy from p2pledger.market.features.settlement.matching.block_bookings import pass_bookings
-lazy from p2pledger.market.features.settlement.matching.decision import sides_awaiting
-lazy from p2pledger.market.features.settlement.matching.linking import sides_with
+lazy from p2pledger.market.features.settlement.matching.decision import decide_side, sides_awaiting
+lazy from p2pledger.market.features.settlement.matching.linking import conflicting_trade, sides_with
 lazy from p2pledger.market.features.settlement.matching.placing import (
     offer_trade,
     place_instruction,
@@ -149,9 +152,7 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
     A matched trade keeps its stored labels, so its credit, its nets and its funding stay as they are.
     """
     if row.is_unmatched and row.is_bilateral:
-        legs = legs_of(books, identifier)
-        may_be_hidden = row.venue and not row.reference  # Version 9 reads only 64 equal sides or trades.
-        if row.conflict or may_be_hidden or comparison_legs(books, row, legs) != legs:
+        if _needs_placing(books, block, identifier, row):
             _place_waiting(books, block, identifier, row)
             return row.leg_count
         return 1
@@ -164,13 +165,34 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
     return 1
 
 
+def _needs_placing(books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow) -> bool:
+    """Return whether rules version 10 may link or match an instruction that version 9 has left unmatched.
+
+    A conflicting or doubtful side is never freed to match, since it could repeat a trade or revive a cancelled one.
+    Placing a side also passes its hold again, which its firm may have released on the trade.
+    """
+    side = record_of(books, identifier, row)
+    if not row.conflict:
+        may_be_hidden = bool(row.venue) and not row.reference  # Version 9 reads only 64 equal sides or trades.
+        return may_be_hidden or comparison_legs(books, row, side.legs) != list(side.legs)
+    if not conflicting_trade(books, identifier, row) or (key := subject_of(books, identifier, row)) is None:
+        return False
+    decision = decide_side(books, block, side, key)
+    if row.situation is Situation.IN_DOUBT:
+        return decision.is_in_doubt  # It is listed by its terms, which may be others now.
+    was_passed = holders_of_firm(books, identifier, row.by) and require_instruction(books, row.conflict).is_open
+    is_released = was_passed and not holders_of_firm(books, row.conflict, row.by)
+    return decision.link is not None and not is_released
+
+
 def _list_bookings(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> None:
-    """List a live report that both firms have booked, and pass a block's bookings to its allocations."""
+    """List a live report that no side seeks any more, and pass a block's bookings to its allocations."""
+    list_linked_report(books, identifier, trade)
     if trade.origin is Origin.VENUE and len(trade.followers) == 2 and (key := key_of(books, identifier, trade)):
         # Parts leave only the rest in its legs. A linked side still has the whole.
         has_pieces = books.row(Pieces, Pieces.key(identifier)) is not None
         list_report(books, key, identifier, trade, legs_of(books, trade.followers[0]) if has_pieces else ())
-    pass_bookings(books, block, identifier)
+    pass_bookings(books, block, identifier, ends_doubts=False)
 
 
 def rekey_instructions(books: Books, block: BlockContext, reference: bytes, rekey: Rekey = _rekey) -> int:

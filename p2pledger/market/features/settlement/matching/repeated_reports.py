@@ -6,11 +6,14 @@ report with the same trade key, settlement date and principal legs. ``decision.p
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.matching.comparing import has_same_principal
 from p2pledger.market.features.settlement.matching.decision import Answer, Decision, first_legs
 from p2pledger.market.features.settlement.matching.long_search import LongSearch
-from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, principal_of
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
@@ -51,7 +54,15 @@ def _is_repeated(
     delivery = next(leg for leg in report.legs if leg.asset == key.security)
     if delivery not in (listing.legs or legs_of(books, other)):  # Most fills differ in this, which is cheap to read.
         return False
-    if firm_of(books, row.by) != firm_of(books, report.sender) or not (row.is_unmatched or is_live(books, other, row)):
+    is_standing = row.is_unmatched or is_live(books, *principal_of(books, other))
+    if not is_standing or firm_of(books, row.by) != firm_of(books, report.sender):
         return False
     earlier = record_of(books, other, replace(row, tolerance=0))  # Two fills may differ only slightly in price.
-    return has_same_principal(books, key, report, earlier, first_legs(books, earlier, listing))
+    agreed = first_legs(books, earlier, listing)
+    if row.settle_day == report.row.settle_day and _unlabelled(agreed) == _unlabelled(report.legs):
+        return True  # Rules version 9 may have inferred other labels than the repeat has.
+    return has_same_principal(books, key, report, earlier, agreed)
+
+
+def _unlabelled(legs: Iterable[LegRow]) -> Counter[LegRow]:
+    return Counter(replace(leg, is_charge=False) for leg in legs)

@@ -86,6 +86,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     find_by_terms,
     key_of,
     list_by_terms,
+    list_linked_report,
     list_report,
     list_trade,
     subject_of,
@@ -329,7 +330,10 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
     trade_row = _with_affirmations(books, block, report, trade.id, agreed)
     report_row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
     books.put(InstructionRow, report.id, replace(report_row, pair=trade.id, is_principal=False))
-    put_instruction(books, trade.id, replace(trade_row, venue=report.sender, links=trade.row.links + report.id))
+    trade_row = replace(trade_row, venue=report.sender, links=trade.row.links + report.id)
+    put_instruction(books, trade.id, trade_row)
+    if block.has(Gate.EXACT_LINKS):
+        list_linked_report(books, trade.id, trade_row)
     add_charges(books, block, trade.id, charges)
     _pass_venue_to_allocations(books, block, key, trade.id, report.sender)
 

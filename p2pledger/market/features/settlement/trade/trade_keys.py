@@ -12,7 +12,7 @@ listing's *class* says who will look for it. Each of the two firms has a bit, 1 
     4       reference   a side that is linked to a venue's trade          an affirmation without an own reference
     5, 6    terms       a side that awaits its venue, or is in doubt      a venue's later report
     7       terms       the firms' own trade                              a venue's later report
-    8       reference   a report that both firms have booked, or in doubt a repeat of that report
+    8       reference   a report that no side seeks                       a repeat of that report
 
 A new side reads only the trades with its firm's bit, so any number of trades may share a reference or their terms.
 
@@ -52,6 +52,7 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     price_height,
     require_instruction,
+    split_identifiers,
 )
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.rule import BlockContext, Refused, require_asset
@@ -77,7 +78,8 @@ AWAITING_REPORT: Final = 4
 UNREPORTED: Final = 7
 """By terms: the firms' own trade, which a venue may yet report."""
 REPORTED: Final = 8
-"""By reference: a venue's report that no side seeks, because both firms have booked it, or because it is in doubt."""
+"""By reference: a venue's report that no side seeks. Both firms have booked it, it is in doubt, or it is linked to the
+firms' trade and that lacks its reference."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
 
@@ -348,6 +350,21 @@ def list_report(
         _put_listing(books, key, key.row_key(REPORTED, identifier), legs or agreed_legs(books, identifier, row))
 
 
+def list_linked_report(books: Books, identifier: TradeId, trade: InstructionRow) -> None:
+    """List the report that is linked to the firms' trade, unless a repeat would find that trade by its reference."""
+    for key, report in _linked_reports(books, identifier, trade):
+        _put_listing(books, key, key.row_key(REPORTED, report), legs_of(books, report))
+
+
+def _linked_reports(books: Books, identifier: bytes, trade: InstructionRow) -> Iterator[tuple[TradeKey, bytes]]:
+    """Yield the trade key and identifier of a linked report, if it has a reference that its trade lacks."""
+    for link in split_identifiers(trade.links) if trade.venue else ():
+        row = require_instruction(books, link)
+        is_named_otherwise = row.origin is Origin.VENUE and row.reference not in ("", reference_of(books, trade))
+        if is_named_otherwise and (key := subject_of(books, identifier, trade)):
+            yield key._replace(reference=row.reference), link
+
+
 def list_by_terms(
     books: Books,
     key: TradeKey,
@@ -438,6 +455,8 @@ def unlist(books: Books, identifier: bytes, row: InstructionRow) -> None:
     """Delete the rows of an instruction and its followers, so that its reference and terms can name another trade."""
     for row_key, _ in _listings(books, identifier, row):
         books.put(KeyedInstruction, row_key, None)
+    for report_key, report in _linked_reports(books, identifier, row) if price_height(books) else ():
+        books.put(KeyedInstruction, report_key.row_key(REPORTED, report), None)
     if key := key_of(books, identifier, row):
         for side in (identifier, *row.followers):
             books.put(KeyedInstruction, key.row_key(ON_VENUE_TRADE if row.origin is Origin.VENUE else SIDE, side), None)
