@@ -19,6 +19,7 @@ from p2pledger.market.conditions.debts import Payable
 from p2pledger.market.conditions.published import PublishedValue
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.features.netting.cover import Debt
+from p2pledger.market.features.netting.defaults import DefaultRow, waits_until_ms
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.offerings.rows import OfferingRow, Subscription, campaign_of
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
@@ -26,12 +27,13 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import asset_text, object_id
 from tests.market.walk.books.records import Block, Task, name, redemption
 
 _MAX_BLOCKS = 30
-"""A clearing claim becomes an obligation within so many blocks without a backlog."""
+"""A clearing claim becomes an obligation within so many blocks without a backlog, unless its default waits."""
 
 
 @dataclass
@@ -118,10 +120,16 @@ class Debts:
             elif _uncarried(was) <= 0 and block.rules_version >= 5:
                 self.claims[key] = 0
         for key in list(self.claims):
-            self.claims[key] += not block.has_backlog
+            self.claims[key] += not (block.has_backlog or _waits_for_a_price(block, key[1:17], key[17:49]))
             if self.claims[key] > _MAX_BLOCKS:
                 del self.claims[key]
                 yield f"nobody collects the clearing claim of {name(key[49:])} on {name(key[17:49])}"
+
+
+def _waits_for_a_price(block: Block, market: bytes, member: bytes) -> bool:
+    """A defaulter's cover is shared only when all claims on it are known, but it waits at most 20 business days."""
+    default = block.after.row(DefaultRow, DefaultRow.key(object_id(DeclareDefault.code, member, market)))
+    return default is not None and bool(default.awaited) and block.time_ms <= waits_until_ms(block.after, default, 1)
 
 
 def _unreserved_returns(block: Block) -> Iterator[str]:
