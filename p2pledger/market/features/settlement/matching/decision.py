@@ -34,6 +34,7 @@ from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
+from p2pledger.market.features.settlement.legs.labels import foreign_legs
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.long_search import LongSearch
@@ -70,6 +71,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 )
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.reading.readers import is_closed, may_be_closed
 from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
@@ -151,7 +153,7 @@ def _find_venues_trade(books: Books, block: BlockContext, side: TradeRecord, key
     def may_have_own_accounts(candidate: tuple[bytes, KeyedInstruction]) -> bool:
         identifier, listing = candidate
         legs = listing.legs or legs_of(books, identifier)  # A retired trade has none.
-        return not legs or own.issubset(accounts_in(legs))
+        return not legs or (own.issubset(accounts_in(legs)) and not _hides_price(books, block, side, identifier))
 
     decision = _compare_with_trades(books, block, side, key, filter(may_have_own_accounts, search), is_exact=True)
     if decision.link or (decision.answer is Answer.REPEAT and not search.unread):
@@ -181,9 +183,26 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
     for terms, class_ in product(sought_terms(books, key, side.row, side.legs), classes):
         for count, (identifier, _) in enumerate(with_equal_terms(books, terms, class_, limit=_limit_of_doubts(block))):
             block.effort.note(SlowPath.LISTED_TRADE)
+            if count < MAX_CANDIDATES and _hides_price(books, block, side, identifier):
+                continue
             if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
                 return TradeId(identifier)
     return _NO_TRADE
+
+
+def _hides_price(books: Books, block: BlockContext, side: TradeRecord, trade: bytes) -> bool:
+    """Return whether a closed network hides a part of a trade's price from a side's sender, as a dealing venue's.
+
+    Such a trade is listed under the sum of both prices. If a side could find it by its terms, it could guess that sum.
+    """
+    if not block.has(Gate.DEFINED_PRICE) or not may_be_closed(books):
+        return False
+    row = books.row(InstructionRow, trade)
+    if row is None or row.leg_count <= 2:
+        return False
+    add_search_work(block, row.leg_count * SEARCH_STEP_WORK)
+    legs = legs_of(books, trade)
+    return any(not legs[number].is_charge for number in foreign_legs(books, side.sender, legs)) and is_closed(books)
 
 
 def _limit_of_doubts(block: BlockContext) -> int:
