@@ -100,7 +100,8 @@ def _routes() -> Iterator[Question]:
 
 def _desk(party: str) -> list[str]:
     parts = "", "/positions", "/tasks", "/ladder", "/income", "/obligations", "/trading-orders", "/contracts"
-    lists = "exceptions", "due", "repos", "views/customer_holdings", "views/penalty_details", "views/negotiations"
+    parts += "/penalties", "/customers?holdings=true"
+    lists = "exceptions", "due", "repos", "views/customer_holdings", "views/negotiations"
     return [*(f"parties/{quote(party)}{part}" for part in parts), *(f"{each}?party={quote(party)}" for each in lists)]
 
 

@@ -97,6 +97,17 @@ def test_an_existing_side_is_corrected_and_keeps_its_account(market):
 
 
 @pytest.mark.slow
+def test_a_corrected_side_keeps_its_fee(market):
+    before, fee = market.seller.holdings("broker-5")[CASH], f"{SELLER},broker-5,{CASH},1.00"
+    market.sell("S-1", 9, legs=[*legs(9), fee], reference="C-1")
+    market.buy("B-1", 7, reference="C-1")
+    market.seller.accept_break(*market.seller.trade_breaks(SELLER)).check()
+    market.sell("S-2", 30, legs=[*legs(30), fee])
+    market.affirm(market.buy("B-2", 20), "S-2")
+    assert (market.settle(), market.seller.holdings("broker-5")[CASH] - before) == ((27, 0), 2)
+
+
+@pytest.mark.slow
 def test_doubtful_affirmations_are_refused(market, p2pledger):
     target = market.buy("B-1", 7, reference="C-1")
     for by in (SELLER, CUSTOMER):

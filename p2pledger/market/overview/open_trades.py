@@ -7,8 +7,6 @@ from heapq import merge
 from typing import Final
 
 from p2pledger.market.conditions.parties import signer_of
-from p2pledger.market.features.approvals.rules import ApprovalRow, ApprovalStep
-from p2pledger.market.features.approvals.views import requests_of
 from p2pledger.market.features.settlement.entry.cancelling import must_agree_to_cancel
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
@@ -27,16 +25,14 @@ from p2pledger.market.features.settlement.timing.closures import foreseen
 from p2pledger.market.features.settlement.views.affirming import unbooked_key
 from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.views.firm_sides import further_reference
-from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line
+from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line, with_brokers
+from p2pledger.market.features.settlement.views.pending_steps import PendingSteps
 from p2pledger.market.features.settlement.views.reasons import MEANINGS, Standing
 from p2pledger.market.features.settlement.views.selection import hindered_instructions
 from p2pledger.market.features.settlement.views.sides import rejected_sides
 from p2pledger.market.features.settlement.views.waits import wait_of
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager, page_of
-from p2pledger.market.reading.memo import Memo
-from p2pledger.primitives.chain.nested_operations import with_drafts_expanded
-from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
@@ -47,7 +43,6 @@ from p2pledger.primitives.responses.open_trades import QUEUES, OpenTrade, OpenTr
 _MAX_SCANNED: Final = 2_000
 _HINDERED_QUEUES: Final = ("breaks", "affirm", "unmatched", "fails", "held", "cancellations")
 """These queues have only hindered trades."""
-_REQUESTS: Final = Memo[dict[bytes, set[bytes]]]()
 
 
 def open_trades(read: Reading, fields: Fields) -> OpenTrades:
@@ -80,7 +75,7 @@ class _Queue:
     def __init__(self, read: Reading, accounts: set[bytes], name: str) -> None:
         self._read, self._accounts, self._name = read, accounts, name
         self._breaks = Breaks(read)
-        self._requests = _REQUESTS.get(read, frozenset(accounts), lambda each: _requests_by_instruction(each, accounts))
+        self._pending = PendingSteps(read, accounts)
 
     def trade(self, key: bytes, row: InstructionRow) -> OpenTrade | None:
         """Return the trade of a principal instruction, or None if it is not in the queue."""
@@ -95,15 +90,23 @@ class _Queue:
             return None
         own = {account: affirmation for account, affirmation in participants_of(read.books, key) if account in accounts}
         rival = self._breaks.rival(key, row) if row.counterparty in accounts else b""
-        actions = tuple(
-            TradeAction(name, by, signer_of(read.books, by))
-            for by in own
-            for name in _actions(read, key, row, by, own[by], rival)
+        actions = _without_repeats(
+            row,
+            [
+                TradeAction(name, by, signer_of(read.books, by))
+                for by in own
+                for name in _actions(read, key, row, by, own[by], rival)
+            ],
         )
-        requests = tuple(sorted({each for side in (key, *row.followers) for each in self._requests.get(side, ())}))
+        affirming = [each for each in actions if each.action.startswith("affirm")]
+        answers = self._pending.answers(key, row, affirming[0].account) if affirming else []
+        if self._pending.is_answered(key, row, answers):
+            actions = tuple(each for each in actions if each not in affirming)
+        naming = (each for side in (key, *row.followers) for each in self._pending.requests_naming(side))
+        requests = tuple(sorted({*naming, *(each.request for each in answers)}))
         is_in = {
             "breaks": (is_ours and near) or row.conflict or (wait and wait.task == "correct_instruction"),
-            "affirm": any(each.action.startswith("affirm") for each in actions),
+            "affirm": affirming,
             "unmatched": is_ours and not is_matched and not near and not row.conflict,
             "fails": row.settlement is Settlement.FAILING,
             "held": row.holds,
@@ -134,7 +137,7 @@ class _Queue:
             standing = Standing(read, key, row, self._breaks.counterparts)
             code, why = standing.code(next(iter(own or accounts))), standing.sentence
         theirs, differences = (near.theirs, near.differences) if near else (None, ())
-        line, queues = instruction_line(key, row, code), tuple(filter(is_in.get, QUEUES))
+        line, queues = with_brokers(read, instruction_line(key, row, code)), tuple(filter(is_in.get, QUEUES))
         terms = terms_of(read, key, row)
         if is_matched and (reference := further_reference(read.books, key, accounts, row.reference)):
             terms = replace(terms, own_reference=reference)
@@ -142,7 +145,7 @@ class _Queue:
 
     def rejected_side(self, key: bytes, row: InstructionRow) -> OpenTrade | None:
         """Return a rejected side, which its sender's books still expect; None if it is not in the queue."""
-        read, requests = self._read, tuple(sorted(self._requests.get(key, ())))
+        read, requests = self._read, tuple(sorted(self._pending.requests_naming(key)))
         queues = ("breaks", "approvals", "open") if requests else ("breaks", "open")
         if self._name not in queues:
             return None
@@ -188,18 +191,20 @@ def _actions(
             yield "keep"
 
 
-def _requests_by_instruction(read: Reading, accounts: set[bytes]) -> dict[bytes, set[bytes]]:
-    found: dict[bytes, set[bytes]] = {}
-    for request in requests_of(read, accounts):
-        if request.pending_count and (row := read.books.row(ApprovalRow, ApprovalRow.key(request.id))):
-            pending = row.pending_steps
-            for key, step in read.books.rows(ApprovalStep, ApprovalStep.prefix(request.id)):
-                _, number = ApprovalStep.split_key(key)
-                operations = step.operations if number in pending else ()
-                for each in with_drafts_expanded(map(decode_operation, operations)):
-                    if instruction := getattr(each, "instruction", b""):
-                        found.setdefault(instruction, set()).add(request.id)
-    return found
+def _without_repeats(row: InstructionRow, actions: list[TradeAction]) -> tuple[TradeAction, ...]:
+    """Leave out the steps that another account of the same signer makes needless, such as a broker's for its customer.
+
+    One hold stops a trade, and one cancellation ends an unmatched instruction. The account that it names acts.
+    """
+    once = ("hold",) if row.matched is Matched.MATCHED else ("hold", "cancel")
+    done = {("hold", each.signer) for each in actions if each.action == "release"}
+    kept = []
+    for each in sorted(actions, key=lambda each: (each.account != row.by, each.account != row.counterparty)):
+        if (each.action, each.signer) not in done:
+            kept.append(each)
+        if each.action in once:
+            done.add((each.action, each.signer))
+    return tuple(kept)
 
 
 def own_references(read: Reading, fields: Fields) -> OwnReferences:

@@ -30,7 +30,7 @@ class TradeAction:
 class OpenTrade:
     """An open trade, by the party's own instruction if it has one. ``theirs`` is the other side of a break.
 
-    ``approvals`` are the party's requests with a pending step about the trade.
+    ``approvals`` are the party's requests with a pending step about the trade, or with a side that answers it.
     """
 
     line: InstructionLine

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from heapq import merge
@@ -10,6 +10,7 @@ from itertools import groupby
 from typing import Annotated, Any, Final
 
 from p2pledger.client.api.checks.booking_warnings import describe_crossed_posting, encode_deals, may_cross
+from p2pledger.client.api.checks.confirmed_terms import confirm_drafted
 from p2pledger.client.api.drafting.approval_text import ApprovalTotal, StepDescriber, operations_of
 from p2pledger.client.api.drafting.approvals import OPEN_STATUSES, signatures_to_check
 from p2pledger.client.api.reading.labels import identifiers_in
@@ -21,14 +22,16 @@ from p2pledger.market.reading.budget import page_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.approvals import DecideApproval
+from p2pledger.primitives.market.drafts import encode_operations
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalLine, ApprovalList, ApprovalStepLine, ApprovalSteps
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.schema.field_types import Account, Reference
-from p2pledger.primitives.schema.schemas import OPTIONAL
+from p2pledger.primitives.schema.schemas import OPTIONAL, Operation
 from p2pledger.services.web.read_context import ReadContext
-from p2pledger.services.web.resources import Limit, Resource, read
+from p2pledger.services.web.resources import Limit, Resource, do, read
+from p2pledger.services.web.services import Errand
 
 _Who = Annotated[Account, OPTIONAL]
 _After = Annotated[Reference, OPTIONAL]
@@ -55,6 +58,14 @@ class DescribedDraft:
 class DescribedDrafts:
     lines: tuple[DescribedDraft, ...]
     next: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedDraft:
+    """A posted draft. ``warning`` says why it may repeat earlier business; it is empty if nothing suggests that."""
+
+    draft: DraftLine
+    warning: str
 
 
 def approvals(context: ReadContext, who: _Who = b"", after: _After = b"", limit: Limit = 100) -> ApprovalList:
@@ -92,21 +103,45 @@ def posted_drafts(context: ReadContext, who: _Who = b"", after: _After = b"", li
     return DescribedDrafts(tuple(map(DescribedDraft, lines, words.texts(_names(context, words)), strict=False)), cursor)
 
 
+async def posted_draft(errand: Errand, draft: Reference, by: _Who = b"") -> CheckedDraft:
+    """One draft on the ledger. With ``by``, it is checked for that signer, as the command draft sign checks it."""
+
+    def read_draft(context: ReadContext) -> tuple[CheckedDraft, list[Operation]]:
+        line: DraftLine = context.view("posted_draft", draft)
+        if not by:
+            return CheckedDraft(line, ""), []
+        context.require("the drafts of", by)
+        own = [x for x in operations_of(line) if by in context.view("signers", encode_operations([x])).accounts]
+        return CheckedDraft(line, _find_repeat(context, by, [line])), own
+
+    checked, own_operations = await errand.read_state(read_draft)
+    if own_operations and not checked.warning:
+        try:  # The node checks with its operator's rights, so it must get no operation of another account.
+            await confirm_drafted(await errand.desk.client(), own_operations)
+        except InvalidInput as error:
+            checked = replace(checked, warning=error.what)
+    return await errand.answer(lambda context: checked)
+
+
 def find_repeated_deal(decision: DecideApproval, context: ReadContext) -> str:
     """Return the warning if a request would sign a deal that its firm may have booked or posted since, or "".
 
     It reads as the submitter, who must learn nothing about the requests of others.
     """
+    signatures = signatures_to_check(context.view("approval", decision.approval, b"").lines)
+    return _find_repeat(context, decision.by, (context.view("posted_draft", draft) for _, draft in signatures))
+
+
+def _find_repeat(context: ReadContext, signer: bytes, drafts: Iterable[DraftLine]) -> str:
     postings: tuple[DraftLine, ...] = ()
-    for _, draft in signatures_to_check(context.view("approval", decision.approval, b"").lines):
-        line = context.view("posted_draft", draft)
+    for line in drafts:
         batches = encode_deals(operations := operations_of(line))
         for batch in batches:
-            for warning in context.view("booking_warnings", decision.by, batch).lines:
+            for warning in context.view("booking_warnings", signer, batch).lines:
                 if warning.sentence:
                     return str(warning.sentence)
         if may_cross(operations):
-            postings = postings or _read_postings(context, decision.by)
+            postings = postings or _read_postings(context, signer)
             if sentence := describe_crossed_posting(operations, line.by, postings):
                 return sentence
     return ""
@@ -154,4 +189,5 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/approvals", approvals, "Drafts"),
     read("/approvals/{approval}", approval, "Drafts"),
     read("/posted-drafts", posted_drafts, "Drafts"),
+    do("GET", "/posted-drafts/{draft}", posted_draft, "Drafts"),
 )

@@ -40,6 +40,8 @@ from p2pledger.market.features.settlement.rows import (
     Settlement,
     require_instruction,
 )
+from p2pledger.market.features.settlement.views.break_pairing import Counterparts
+from p2pledger.market.features.settlement.views.breaks import is_second_side
 from p2pledger.market.features.settlement.views.firm_sides import further_reference, own_instruction
 from p2pledger.market.features.settlement.views.instruction_views import concerns
 from p2pledger.market.features.settlement.views.selection import hindered_task_keys
@@ -199,7 +201,7 @@ def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool
     that await their first settlement attempt come next, because some may be on hold. They are many at a height without
     a list of hindered trades, so they are decoded only if their bytes match ``_HINDRANCES``.
     """
-    read = context.read
+    read, counterparts = context.read, Counterparts(context.read)
     keys = hindered_task_keys(read, own or ()) if own is None or own else ()
     tasks = ((key[8], key[9:]) for key in keys)
 
@@ -223,6 +225,8 @@ def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool
         is_blocked = row.reason not in IN_TIME or (row.matched is Matched.MATCHED and row.affirmed < row.participants)
         is_wanted = has_failed if is_failing else not has_failed and (is_unmatched or is_blocked)
         if is_wanted and concerns(read, identifier, row):
+            if is_second_side(read, counterparts, identifier, row, own or ()):
+                continue
             deadline_ms, sides, title = row.expires_ms, (row.by, row.counterparty), row.reference
             if own:  # The reader knows it by its own reference.
                 identifier = own_instruction(read.books, identifier, own)

@@ -20,7 +20,7 @@ from p2pledger.services.web.tokens import Token
 
 _OF_PARTY: Final = (
     *("positions", "tasks", "decisions", "statement", "events", "income", "obligations", "ladder"),
-    *("contracts", "breaks", "trading-orders", "executions"),
+    *("contracts", "breaks", "trading-orders", "executions", "customers", "penalties"),
 )
 _READS: Final = frozenset(
     {
@@ -34,7 +34,8 @@ _READS: Final = frozenset(
         *("/contracts/{contract}", "/contracts/{contract}/trail", "/repos", "/repos/{repo}"),
         *("/books", "/books/{book}", "/books/{book}/trades", "/books/{book}/bars", "/trading-orders/{order}"),
         "/transactions/{id}/executions",
-        *("/approvals", "/approvals/{approval}", "/posted-drafts", "/drafts", "/drafts/{id}", "/drafts/{id}/file"),
+        *("/approvals", "/approvals/{approval}", "/posted-drafts", "/posted-drafts/{draft}"),
+        *("/drafts", "/drafts/{id}", "/drafts/{id}/file"),
     }
 )
 _WRITES: Final = frozenset(

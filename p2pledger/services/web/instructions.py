@@ -11,7 +11,10 @@ from typing import Annotated, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.indexes import QUEUED
 from p2pledger.market.features.settlement.rows import InstructionRow, Matched, legs_of
+from p2pledger.market.features.settlement.views.break_pairing import Counterparts
+from p2pledger.market.features.settlement.views.breaks import is_second_side
 from p2pledger.market.features.settlement.views.firm_sides import own_instruction
+from p2pledger.market.features.settlement.views.instruction_views import with_brokers
 from p2pledger.market.features.settlement.views.selection import hindered_task_keys, open_task_keys
 from p2pledger.market.holdings.due import DueItem
 from p2pledger.market.index.unsettled import IN_TIME
@@ -83,9 +86,10 @@ def _open_trades(
 ) -> Iterator[tuple[bytes, InstructionReasons]]:
     """Yield the open trades of these scheduled tasks that the reader may see, each with its task's key.
 
-    With ``accounts``, yield only their trades, each by their firm's own instruction if it has one.
+    With ``accounts``, yield only their trades, each by their firm's own instruction if it has one. A break is one
+    trade.
     """
-    books = context.read.books
+    books, counterparts = context.read.books, Counterparts(context.read)
     for key in (key for key in keys if key[8] in QUEUED):
         item = DueItem.of(key)
         row = books.row(InstructionRow, item.reference)
@@ -98,7 +102,7 @@ def _open_trades(
         found = context.visible("instruction_reasons", own)
         if found is None and own != item.reference:  # A customer may not read every side of her broker.
             found = context.visible("instruction_reasons", item.reference)
-        if found is not None:
+        if found is not None and not is_second_side(context.read, counterparts, item.reference, row, accounts):
             yield key, found
 
 
@@ -111,7 +115,7 @@ def _queue(context: ReadContext, party: bytes, after: bytes, limit: int, *, is_s
             line = found.told.line
             code = next((side.code for side in found.sides if side.account in accounts), line.code)
             if (line.settlement == "failing" or code not in IN_TIME) is is_stuck:
-                yield key, ReasonLine(replace(line, code=code), found.why)
+                yield key, ReasonLine(with_brokers(context.read, replace(line, code=code)), found.why)
 
     page = list(islice(lines(), limit + 1))
     return ReasonList(tuple([line for _, line in page[:limit]]), page[limit - 1][0] if len(page) > limit else b"")

@@ -1,4 +1,4 @@
-"""A party's positions, tasks, income, obligations and events, and regulatory orders."""
+"""A party's positions, tasks, income, obligations, penalties and events, and regulatory orders."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from typing import Annotated, Final
 from p2pledger.client.api.features.events import Changed, Event, Moved, events_of, parse_cursor
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Party
 from p2pledger.market.conditions.parties import party_of
+from p2pledger.market.features.settlement.views.penalties import estimate_penalty
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.fails import PenaltyDetails, PenaltyLine
 from p2pledger.primitives.responses.history import Position, without_cause_details
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import (
@@ -56,6 +58,26 @@ class Happenings:
     next: str
 
 
+@dataclass(frozen=True, slots=True)
+class EstimatedPenalty:
+    """A penalty with its ``cause`` and the party's own reference.
+
+    ``estimate`` is the amount of a pending one at the prices published so far; null if there is no price.
+    """
+
+    penalty: PenaltyLine
+    cause: str
+    own_reference: str
+    money_decimals: int
+    estimate: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class EstimatedPenalties:
+    lines: tuple[EstimatedPenalty, ...]
+    next: bytes
+
+
 def party(context: ReadContext, who: Account) -> PartyAnswer:
     """A party or an account, with its owner and signing policy."""
     row, owner = context.read.books.account(who), party_of(context.read.known, who)
@@ -95,6 +117,20 @@ def obligations(
     """The open debts of a party, then the debts to it."""
     found: Obligations = context.view("obligations", who, after)
     return found
+
+
+def penalties(
+    context: ReadContext, who: Account, after: Annotated[bytes, Blob("after", 0, PART_KEY_WIDTH)] = b""
+) -> EstimatedPenalties:
+    """The settlement penalties that a party pays and receives, with estimates of the pending ones."""
+    page: PenaltyDetails = context.view("penalty_details", who, after)
+    lines = (
+        EstimatedPenalty(
+            x.penalty, x.cause, x.own_reference, x.penalty.money_decimals, estimate_penalty(context.read, x.penalty)
+        )
+        for x in page.lines
+    )
+    return EstimatedPenalties(tuple(lines), page.next)
 
 
 def events(
@@ -152,6 +188,7 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/parties/{who}/tasks", tasks, _TAG),
     read("/parties/{who}/income", income, _TAG),
     read("/parties/{who}/obligations", obligations, _TAG),
+    read("/parties/{who}/penalties", penalties, _TAG),
     read("/parties/{who}/events", events, _TAG),
     read("/orders", orders, _TAG),
 )

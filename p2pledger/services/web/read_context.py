@@ -37,7 +37,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.parser import parse_field
 from p2pledger.primitives.responses.pages import merge_pages
-from p2pledger.primitives.schema.fields import AssetName, Field
+from p2pledger.primitives.schema.fields import Account, AssetName, Field
 
 ANSWER_S: Final = 10.0
 """The time limit of a request."""
@@ -187,12 +187,26 @@ class ReadContext:
 
     def value(self, field: Field, text: str) -> Any:
         """Parse the text of a field. InvalidInput suggests a correction."""
+        if isinstance(field, Account) and (found := self.sub_accounts_named(text)):
+            if len(found) > 1:
+                hint = f"Give one of {', '.join(each.hex() for each in found)}"
+                raise InvalidInput(f"{text[:80]!r} names several sub-accounts", hint=hint, code="ambiguous")
+            return found[0]
         try:
             return parse_field(field, text, self.names)
         except InvalidInput as error:
             if isinstance(field, AssetName):  # A wrong check digit, or an ISIN without its register.
                 error.hint = self._near_asset(text) or error.hint
+            elif isinstance(field, Account) and text.count("/") == 1 and "?" not in error.hint:
+                error.hint = "BROKER/CUSTOMER names a sub-account only to readers who may know its customer"
             raise
+
+    def sub_accounts_named(self, text: str) -> list[bytes]:
+        """Return the sub-accounts that are called ``BROKER/CUSTOMER``, if the reader may know their customer."""
+        if text.count("/") != 1 or self.names.find_account(text):
+            return []
+        broker, customer = map(self.names.find_account, text.split("/"))
+        return [line.id for line in self.view("sub_accounts", broker, customer).lines] if broker and customer else []
 
     def require(self, what: str, account: bytes, asset: bytes = b"") -> None:
         """Raise InvalidInput ``not_entitled`` unless the account is readable.

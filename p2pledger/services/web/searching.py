@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from difflib import get_close_matches
 from itertools import chain, islice, starmap
@@ -14,6 +14,7 @@ from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Asset, Party
 from p2pledger.market.conditions.markets import MarketRow
 from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.conditions.parties import sub_accounts_of
 from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.conditions.retired import day_key
 from p2pledger.market.features.exchange.rows import BookRow, FinishedOrder, OpenOrder
@@ -88,7 +89,10 @@ def _found(context: ReadContext, text: str) -> Iterator[Found]:
     for one in _named(context):
         if any(folded in _folded(word) for word in (one.title, one.detail.partition(";")[0])):
             yield one
-    yield from _parties(context, folded)
+    for party in _parties(context, folded):
+        yield party
+        yield from _sub_accounts(context, sub_accounts_of(context.read.books, bytes.fromhex(party.id)))
+    yield from _sub_accounts(context, context.sub_accounts_named(text))
     if len(text.encode()) <= 35:
         for line in context.view("instruction_list", b"", b"", text, b"", _LIMIT).lines:
             yield _instruction(context, line.line)
@@ -219,6 +223,13 @@ def _parties(context: ReadContext, folded: str) -> Iterator[Found]:
         party = Party.decode(stored)
         if (folded in _folded(party.name) or folded in party.lei.lower()) and context.scope.lists(account):
             yield _party(account, party)
+
+
+def _sub_accounts(context: ReadContext, accounts: Iterable[bytes]) -> Iterator[Found]:
+    """Yield those sub-accounts whose customer the reader may know."""
+    for account in accounts:
+        if label := context.sub_account_label(account):
+            yield Found("account", account.hex(), label, f"account {account.hex()[:16]}")
 
 
 def _party(account: bytes, party: Party) -> Found:

@@ -1,13 +1,8 @@
 """Each kind of trouble that the ledger can get into is reported, to the readers who may know of it."""
 
-import time
-from types import SimpleNamespace
-
 import pytest
 
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.market.index.runs import NEWEST
-from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instructions import Leg, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetVenue
@@ -17,7 +12,6 @@ from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.services.web import attention, ladder, members, read_context, repos
-from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.records import json_of
 from tests.market.authority import by_authority
 from tests.market.closing import close
@@ -35,25 +29,8 @@ from tests.market.features.repo import repos as repos_support
 from tests.market.features.repo.repos import world as world
 from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, account, founded, with_money
-from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, matched
-
-
-def look_at(market, reader="regulator"):
-    """The read context of a node whose index has the newest state of this market."""
-
-    def last_height(refusal, *_):
-        raise refusal
-
-    past = SimpleNamespace(
-        index=SimpleNamespace(at=lambda height: market.version, block_at=lambda height: b"", subjects_from=NEWEST),
-        reader=lambda *session: Reader(market.version, *session),
-        block_context=lambda height: market.place,
-        last_height=last_height,
-        genesis=SimpleNamespace(engine="simplex"),
-    )
-    session = {"key": key(reader).public_key, "session": reader, "config": SimpleNamespace(name="", directory=None)}
-    return ReadContext(past, market.height, until_s=time.monotonic() + 600, **session)
+from tests.services.web.read_contexts import look_at
 
 
 def reported(market, reader="regulator"):

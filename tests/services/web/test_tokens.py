@@ -131,8 +131,11 @@ def test_no_route_or_command_of_a_running_node_shows_a_marked_secret(
     web.post("drafts", draft.sign(keypair(cluster, "broker-4")).encode())
     for by, other in (("broker-4", "broker-3"), ("broker-3", "broker-4")):
         done = cluster.ledger(by).market.instruct(by=by, counterparty=other, legs=legs, **terms).check()
+    payment = ledger.draft("transfer", source="broker-3", target="broker-4", asset=CNY, amount="7319.17")
+    posted = ledger.post(payment, by="broker-4", sign=False)
     web.reach(ledger.transfer("broker-4", "broker-3", CNY, "7319.17").check().height)
     given = {"who": "broker-4", "asset": CNY, "id": draft.id.hex(), "block": done.height, "record": "0" * 64}
+    given["draft"] = posted.id.hex()
     paths = [each.path.format(**given) for each in RESOURCES if each.is_errand and each.method == "GET"]
     commands = [("report", name) for name in get_group(reports.app).commands]
     commands += [

@@ -24,6 +24,7 @@ from p2pledger.primitives.market.opening_holdings import find_opening_issue
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.approvals import ApprovalStepLine
+from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.responses.labels import security_label
 from p2pledger.primitives.responses.matching import InstructionTerms
 from p2pledger.primitives.responses.views import LegLine
@@ -50,7 +51,7 @@ class ApprovalTotal:
     asset_label: str = ""
 
 
-def operations_of(step: ApprovalStepLine) -> tuple[Operation, ...]:
+def operations_of(step: ApprovalStepLine | DraftLine) -> tuple[Operation, ...]:
     return tuple([decode_operation(bytes.fromhex(each)) for each in step.operations])
 
 

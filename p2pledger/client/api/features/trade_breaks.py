@@ -60,14 +60,15 @@ class TradeBreakCalls(LedgerBase):
     async def accept_break(self, line: TradeBreak, *, timeout_s: float = 60.0) -> Outcome:
         """Correct our side of a break to the counterparty's values, as the line shows them.
 
-        It keeps its own accounts, unless it conflicts with an existing trade. Raises InvalidInput if the line is stale.
+        It keeps its own charges. It keeps its own accounts too, unless it conflicts with an existing trade. Raises
+        InvalidInput if the line is stale.
         """
         from p2pledger.client.api.preparing.affirming import fetch_affirmation
 
         if line.is_duplicate:
             raise InvalidInput("the trade is already affirmed", hint="Cancel your instruction", code="bad_field")
         fields = {"instruction": line.ours.id.hex(), "by": line.ours.by.hex(), **correction_fields(line.theirs)}
-        fetch = partial(fetch_affirmation, self.client, line.theirs, line.ours.by, side=line.ours.id)
+        fetch = partial(fetch_affirmation, self.client, line.theirs, line.ours.by, ours=line.ours)
         try:
             correction = await self._read_with_retry(fetch, timeout_s)
         except InvalidInput as error:

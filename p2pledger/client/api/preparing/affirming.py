@@ -79,12 +79,15 @@ async def fetch_affirmation(
     account: bytes,
     own_reference: str = "",
     common_reference: str = "",
-    side: bytes = b"",
+    ours: InstructionTerms | None = None,
 ) -> Instruct | CorrectInstruction:
-    """Return the operation that gives a booking these terms. Raises InvalidInput if they are out of date."""
+    """Return the operation that gives a booking these terms. Raises InvalidInput if they are out of date.
+
+    The booking is named by its own reference, or is ``ours``, the side of a break.
+    """
     try:
         answer = await client.view(
-            Affirmation, "affirmation", theirs.id, account, own_reference, common_reference, side
+            Affirmation, "affirmation", theirs.id, account, own_reference, common_reference, ours.id if ours else b""
         )
     except RequestFailed as error:
         if error.code not in _HINTS:
@@ -93,19 +96,30 @@ async def fetch_affirmation(
     operation = decode_operation(answer.statement.operation)
     if not isinstance(operation, Instruct | CorrectInstruction):
         raise PeerFault("the node returned an operation that is no side", code="malformed")
-    if not _has_terms(operation, theirs, is_trade=answer.statement.is_link):
+    if ours is None and isinstance(operation, CorrectInstruction):
+        ours = (await client.instruction_terms(operation.instruction)).statement
+    if not _has_terms(operation, theirs, ours, is_trade=answer.statement.is_link):
         raise _changed(theirs.id)
     return operation
 
 
-def _has_terms(side: Instruct | CorrectInstruction, theirs: InstructionTerms, *, is_trade: bool) -> bool:
-    """Return whether a side has these dates and legs. One end of a leg may differ, and charges be omitted."""
+def _has_terms(
+    side: Instruct | CorrectInstruction, theirs: InstructionTerms, ours: InstructionTerms | None, *, is_trade: bool
+) -> bool:
+    """Return whether a side has their dates and legs. One end of a leg may differ, and their charges be omitted.
+
+    Any further leg must be one that ``ours`` has already, such as its fee.
+    """
     left = list(theirs.legs)
+    stated = [Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in (ours.legs if ours else ())]
     for leg in side.legs:
         equal = (each for each in left if (each.asset, each.amount) == (leg.asset, leg.amount))
-        if (found := next((x for x in equal if x.giver == leg.giver or x.taker == leg.taker), None)) is None:
+        if (found := next((x for x in equal if x.giver == leg.giver or x.taker == leg.taker), None)) is not None:
+            left.remove(found)
+        elif leg in stated:
+            stated.remove(leg)
+        else:
             return False
-        left.remove(found)
     traders = {end for leg in theirs.legs if leg not in left for end in (leg.giver, leg.taker)} | {theirs.counterparty}
     if not is_trade and any({leg.giver, leg.taker} <= traders and leg.taker != theirs.by for leg in left):
         return False

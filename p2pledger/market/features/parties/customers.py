@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -28,17 +28,24 @@ def customer_holdings(read: Reading, fields: Fields) -> CustomerHoldings:
 
 
 def holdings_at_brokers(read: Reading, party: bytes) -> Iterator[CustomerHolding]:
-    books, may_know = read.books, read.scope.looks_through
-    for line in queries.holdings_of_all(read.version, sorted(sub_accounts_of(books, party))):
-        account, asset, units = line.account, line.asset, line.holding
-        if may_know(account, asset):
-            place, frozen = (account, holder_of(books, account), False, asset), frozen_amount(read, asset, account)
-            yield CustomerHolding(*place, read.decimals(asset), units.free, units.locked, frozen)
+    yield from sub_account_holdings(read, sorted(sub_accounts_of(read.books, party)))
     for key, share in read.indexed(SHARES, {party}):
-        if may_know(account := key[:32], asset := key[32:48], party):
-            place = account, holder_of(books, account), True, asset
-            frozen = frozen_share(read, account, asset, party, share.amount)
-            yield CustomerHolding(*place, read.decimals(asset), share.amount, 0, frozen)
+        if read.scope.looks_through(account := key[:32], asset := key[32:48], party):
+            yield share_holding(read, account, asset, party, share.amount)
+
+
+def sub_account_holdings(read: Reading, accounts: Sequence[bytes]) -> Iterator[CustomerHolding]:
+    """Yield the holdings of sorted sub-accounts, as far as the reader may know their customers."""
+    for line in queries.holdings_of_all(read.version, accounts):
+        account, asset, units = line.account, line.asset, line.holding
+        if read.scope.looks_through(account, asset):
+            place, frozen = (account, holder_of(read.books, account), False, asset), frozen_amount(read, asset, account)
+            yield CustomerHolding(*place, read.decimals(asset), units.free, units.locked, frozen)
+
+
+def share_holding(read: Reading, omnibus: bytes, asset: bytes, customer: bytes, amount: int) -> CustomerHolding:
+    broker, frozen = holder_of(read.books, omnibus), frozen_share(read, omnibus, asset, customer, amount)
+    return CustomerHolding(omnibus, broker, True, asset, read.decimals(asset), amount, 0, frozen)
 
 
 def broker_to_ask(read: Reading, party: bytes, line: TaskLine) -> bytes:

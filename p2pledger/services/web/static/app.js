@@ -22,6 +22,7 @@ const PAGES = {
   exceptions: "instructions",
   draft: "drafts",
   drafts: "drafts",
+  posted_draft: "posted_draft",
   statement: "statement",
   trades: "reports",
   reports: "reports",
@@ -65,7 +66,7 @@ const MENU = {
 };
 /** Page -> the list that it belongs to, where that is not its plural. */
 const LISTS = {
-  attention: "overview", decisions: "members", statement: "members", trading_order: "books", transaction: "blocks", store: "application",
+  attention: "overview", decisions: "members", posted_draft: "drafts", statement: "members", trading_order: "books", transaction: "blocks", store: "application",
   ...Object.fromEntries(EXTENSIONS.flatMap(({ pages }) => pages.map((page) => [page, "instruments"]))),
   offering: "offerings", offerings: "offerings",
 };

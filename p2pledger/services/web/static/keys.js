@@ -8,6 +8,8 @@ import { encode } from "./proof/messagepack.js";
 
 const PKCS8_HEAD = bytesOf("302e020100300506032b657004220420"); // RFC 8410, section 7
 const MAX_BYTES = 16_384;
+/** The fields that a key file has in place of its seed. */
+const PROTECTIONS = ["encrypted", "pkcs11", "signer"];
 const TOKEN_MS = 8 * 3_600_000;
 let held = null;
 
@@ -26,11 +28,13 @@ async function signerOf(file) {
   try {
     const data = new Uint8Array(await file.slice(0, MAX_BYTES).arrayBuffer());
     const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[data[0]] ?? "utf-8";
-    const { name, public_key: key, secret_seed: seed } = JSON.parse(new TextDecoder(encoding).decode(data));
+    const { name, public_key: key, secret_seed: seed, ...others } = JSON.parse(new TextDecoder(encoding).decode(data));
+    if (key && PROTECTIONS.some((each) => each in others)) throw new Problem({ code: "protected_key", detail: file.name });
     const secret = await crypto.subtle.importKey("pkcs8", join(PKCS8_HEAD, bytesOf(seed)), "Ed25519", false, ["sign"]);
     const sign = async (message) => new Uint8Array(await crypto.subtle.sign("Ed25519", secret, message));
     if (isSignature(bytesOf(key), await sign(ascii("")), ascii(""))) return { name: name.trim(), key: key.toLowerCase(), sign };
   } catch (error) {
+    if (error instanceof Problem) throw error;
     if (error.name === "NotSupportedError") throw new Problem({ code: "cannot_sign", detail: "" });
   }
   throw new Problem({ code: "bad_key_file", detail: file.name });

@@ -68,7 +68,7 @@ const PAGES = {
   call: "transaction", book: "book", fill: "book", trading_order: "trading_order",
   contract: "contract", controller: "member", instruction: "instruction", instrument: "instrument", market: "clearing", order: "order",
   program: "program", proposal: "proposal", repo: "repo", "repo margin": "repo", transaction: "transaction", validator: "network",
-  campaign: "offering", offering: "offering",
+  campaign: "offering", offering: "offering", posted_draft: "posted_draft",
 };
 
 /** A link to an object, or its label alone if it has no page. */

@@ -32,6 +32,7 @@ export function following(signal, load, view, answer) {
   let shown = gist(answer);
   keepFresh(signal, async () => {
     const fresh = await load();
+    if (body.querySelector("[data-edited]")) return; // A form keeps what its reader has typed.
     // The answer has only the first page of an unfolded table.
     if (gist(fresh) === shown && !body.querySelector("[data-unfolded]")) return;
     const next = h("div", {}, view(fresh));

@@ -1,122 +1,26 @@
 """Clerks work at the settlement desk of a closed network. Each browser tab gets one key."""
 
 import csv
-import time
-from contextlib import contextmanager
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from p2pledger import accept_risk, sync
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.access.keyfiles import KeyFile
-from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.keys import format_public_key
 from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.services.web.guard import Reach
 from p2pledger.services.web.read_context import ReadContext
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.small_market import key
-from tests.services.web.browser.conftest import Page
-from tests.services.web.conftest import bearer, key_file, keypair, served
-from tests.services.web.market import BOND, CASH, MARKUP, MEMBERS
+from tests.services.web.browser.office import KEYS, NAMED_BOND, THEM, US, Clerk, side
+from tests.services.web.browser.office import closed as closed
+from tests.services.web.browser.office import office as office
+from tests.services.web.conftest import bearer, key_file, keypair
+from tests.services.web.market import BOND, CASH, MARKUP
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
-
-US, THEM = "broker-1", "broker-2"
-NAMED_BOND = f"Government bond ({BOND})"
-KEYS = {name: key(name).public_key for name in ("ann", "ben")}
-
-
-def side(by, own, quantity, price, *, days=9):
-    today, due = (time.strftime("%F", time.gmtime(time.time() + 86_400 * each)) for each in (0, days))
-    legs = [f"{US},{THEM},{BOND},{quantity}", f"{THEM},{US},{CASH},{price}"]
-    terms = {"own_reference": own, "trade_day": today, "settle_day": due, "legs": legs}
-    terms |= {"origin": "party", "tolerance": 0, "leg_count": 2}
-    return "instruct", {"by": by, "counterparty": THEM if by == US else US, **terms}
-
-
-class Clerk(Page):
-    def sign_in(self, file):
-        self.driver.switch_to.new_window("tab")
-        self.tab = self.driver.current_window_handle
-        self.resize(1280, 800)
-        self.open("?work")
-        self.choose("main input[name=key]", file)
-        self.sees("All open")
-        return self
-
-    def click(self, selector):
-        self.until("return document.querySelector(arguments[0])", selector)
-        self.run("document.querySelector(arguments[0]).click()", selector)
-
-    def type(self, selector, words):
-        field = self.driver.find_element("css selector", selector)
-        field.clear()
-        field.send_keys(words)
-
-    def queue(self, name, count):
-        self.driver.switch_to.window(self.tab)
-        self.go(self.run("return location.search"))
-        self.click(f".queues [value={name}]")
-        assert self.text(".queues [aria-pressed=true] strong") == f"{count:,}", self.text()
-        return self.text(".rows")
-
-    def review(self, action, *references):
-        for selector in [f".rows [aria-label='{each}']" for each in references] or ["[name=all]"]:
-            self.click(selector)
-        self.click(f".toolbar [name={action}]")
-        self.until("return document.querySelector('dialog, .failure')")
-        return self.text("dialog, .failure")
-
-    def sign(self):
-        self.click("dialog [name=sign]")
-        self.until("return document.querySelector('dialog [role=alert]')")
-        result = self.text("dialog .content")
-        self.click("dialog [name=close]")
-        self.until("return !document.querySelector('dialog, [aria-busy]')")
-        return result
-
-
-@pytest.fixture
-def office(driver, tmp_path):
-    @contextmanager
-    def open_office(cluster, steps):
-        ledger, first_tab = cluster.ledger(), driver.current_window_handle
-        assert all(each.check() for each in ledger.each_of(steps))
-        names = [{"key": each.hex(), "name": name.title()} for name, each in KEYS.items()]
-        with accept_risk("lockout,remaining-key"):
-            done = ledger.do(
-                "set_policy",
-                account=US,
-                key_names=names,
-                policy=f"2 of {', '.join(map(format_public_key, KEYS.values()))}",
-            ).check()
-        with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web:
-            web.reach(done.height)
-            for name in KEYS:
-                KeyFile(name, key(name)).save(tmp_path / f"{name}.json")
-            try:
-                clerks = {name: Clerk(driver, web.address).sign_in(tmp_path / f"{name}.json") for name in KEYS}
-                yield SimpleNamespace(web=web, **clerks)
-            finally:
-                for tab in set(driver.window_handles) - {first_tab}:
-                    driver.switch_to.window(tab)
-                    driver.close()
-                driver.switch_to.window(first_tab)
-                assert [x for x in driver.get_log("browser") if x["level"] == "SEVERE"] == []
-
-    return open_office
-
-
-@pytest.fixture
-def closed(p2pledger):
-    with sync.Cluster(1, seed=7, processes=False, index=True, members=MEMBERS) as running:
-        assert p2pledger("network", "readers", "close", "-d", running.directory).code == 0
-        yield running
 
 
 def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
@@ -141,7 +45,7 @@ def test_two_clerks_clear_the_days_exceptions(closed, office, p2pledger):
         rows = csv.DictReader(listed("--only", "breaks", "--limit", "1", "--csv").data.splitlines())
         assert sorted(row["own_reference"] for row in rows) == ["B-701", "B-702"]
 
-        assert "Amount 4,952.00 4,925.00" in ann.queue("breaks", 2)
+        assert "Amount Ours 4,952.00 Theirs 4,925.00" in ann.queue("breaks", 2)
         ann.picture("desk-breaks")
         assert f"4,952.00 {CASH} 4,925.00 {CASH}" in ann.review("accept", "A-1")
         ann.picture("desk-review")

@@ -1,5 +1,6 @@
 """Signing in, and signing drafts, in a browser and by keyboard."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -24,7 +25,13 @@ def test_a_draft_is_uploaded_signed_and_sent(page: Page, market: Cluster, explor
     page.choose("main input[name=key]", tmp_path / "trade.draft")
     page.sees("This is not a key file")
     page.choose("main input[name=key]", key_file(market, FUND))
-    page.sees(f"This draft needs no further signature from {FUND}")
+    page.sees(f"The key {FUND} belongs to none of this draft's signers")
+    page.choose("main input[name=key]", key_file(market, "broker-5"))
+    page.sees("This draft needs no further signature from broker-5")
+    encrypted = {"name": "broker-6", "public_key": keypair(market, "broker-6").public_key.hex(), "encrypted": {}}
+    (tmp_path / "encrypted.json").write_text(json.dumps(encrypted))
+    page.choose("main input[name=key]", tmp_path / "encrypted.json")
+    page.sees("This key is encrypted")
     from_windows = tmp_path / "key.json"
     from_windows.write_text(key_file(market, "broker-6").read_text(), encoding="utf-16", newline="\r\n")
     page.choose("main input[name=key]", from_windows)

@@ -47,8 +47,8 @@ def reference_price(
 
     The same currency at another bank counts at par. Raise InvalidInput if there is no price.
 
-    Only scheduled tasks call this, and among tasks only a corporate action can change a past price. The tasks of one
-    block therefore share the price of any other asset.
+    In a block, only scheduled tasks call this, and among tasks only a corporate action can change a past price. The
+    tasks of one block therefore share the price of any other asset.
     """
     if not block.has(Gate.PENALTIES_BY_DATE) or _may_change(books, penalty.asset):
         price, is_corrected = _fix_price(books, block, calendar, penalty)

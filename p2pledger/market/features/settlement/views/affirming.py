@@ -7,6 +7,7 @@ instruction, its *target*. If that changes or ends before the operation is execu
 from __future__ import annotations
 
 from collections.abc import Sequence, Set
+from itertools import product
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
@@ -14,6 +15,7 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES
+from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, principal_legs
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.legs.labels import comparison_legs, foreign_legs, needed_labels
 from p2pledger.market.features.settlement.matching.comparing import must_state
@@ -34,6 +36,7 @@ from p2pledger.market.features.settlement.views.own_references import (
     has_retired_side,
     spelling_subjects,
 )
+from p2pledger.market.features.settlement.views.pending_steps import PendingSteps
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
@@ -82,6 +85,7 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         _require_correctable(read.books, side, target, own, account)
     if target.row.leg_count > MAX_CORRECTED_LEGS:
         raise NoView("not_affirmable", f"the instruction has more than {MAX_CORRECTED_LEGS} legs: enter your side")
+    _require_unanswered(read, target, own, side, own_reference)
     is_link = target.row.origin is Origin.VENUE or (side is not None and side.row.conflict == target.id)
     if is_link:
         terms = _terms_of_trade(read, target, own, account, with_fees=not chosen)
@@ -99,7 +103,10 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
     may_differ = chosen and side and not (side.row.is_side and read.block.has(Gate.FIRMS_MATCH))
     if len(references) > 1 and not may_differ:
         raise NoView("not_affirmable", f"the common references differ: {' and '.join(references)}")
-    legs = _without_foreign_fees(read, side.row.by if side else account, terms.legs)
+    kept = _kept_charges(read, side, target, own, terms.legs) if side else ()
+    legs = _without_foreign_fees(read, side.row.by if side else account, (*terms.legs, *kept))
+    if len(legs) > MAX_CORRECTED_LEGS:
+        raise NoView("not_affirmable", f"with its charges, your side would have more than {MAX_CORRECTED_LEGS} legs")
     terms = terms._replace(common_reference=references[0] if references else "", legs=legs)
     if side:
         operation: Instruct | CorrectInstruction = _correction(read, side, target.row, terms)
@@ -200,6 +207,21 @@ def _require_correctable(
         raise NoView("not_affirmable", f"{about} belongs to another of your accounts")
 
 
+def _require_unanswered(
+    read: Reading, target: _Instruction, own: Set[bytes], side: _Instruction | None, own_reference: str
+) -> None:
+    """Refuse a second booking of a trade while the first awaits approval. It would stay open as a further trade."""
+    pending, sender = PendingSteps(read, own), min(own)
+    others = [
+        each
+        for each in pending.answers(*target, sender)
+        if (each.side != side.id if side else each.own_reference != own_reference)
+    ]
+    if pending.is_answered(*target, others):
+        name, request = others[0].own_reference or others[0].side.hex()[:16], others[0].request.hex()[:16]
+        raise NoView("not_affirmable", f"your side {name} of this trade awaits approval, in request {request}")
+
+
 def _terms_of_trade(read: Reading, target: _Instruction, own: Set[bytes], account: bytes, *, with_fees: bool) -> _Terms:
     """Return the terms that link a side to a trade, whose accounts are fixed. With its own fees, it affirms too."""
     books = read.books
@@ -231,7 +253,11 @@ def _terms_of_side(
         raise NoView("not_affirmable", "a corporate action has transformed the instruction")
     stored = legs_of(books, target.id)
     labelled = comparison_legs(books, row, stored) if read.block.has(Gate.DEFINED_PRICE) else stored
-    needed = {at: leg for at, leg in enumerate(labelled) if not leg.is_charge or leg.giver in own}
+    needed = {
+        at: leg
+        for at, leg in enumerate(labelled)
+        if not leg.is_charge or leg.giver in own or holder_of(books, leg.giver) != holder_of(books, row.by)
+    }
     legs, visible = tuple(needed.values()), visible_legs(read.scope, books, *target)
     if any(stored[at] not in visible for at in needed):
         raise NoView("not_affirmable", "the instruction has hidden fees, which your side cannot state")
@@ -246,13 +272,18 @@ def _terms_of_side(
 def _with_own_accounts(
     books: Books, legs: Sequence[LegRow], own: Set[bytes], account: bytes, side: _Instruction | None
 ) -> tuple[LegRow, ...]:
-    """Replace the firm's accounts by the one that its side has for securities or for money, or else by ``account``."""
-    stated = [leg for leg in legs_of(books, side.id) if not {leg.giver, leg.taker} <= own] if side else []
+    """Replace the firm's accounts by those that its side has for securities, for the price or for the same charge.
+
+    Without a side, ``account`` replaces them all.
+    """
+    stated = [leg for leg in _labelled_legs(books, side) if not {leg.giver, leg.taker} <= own] if side else []
 
     def choose(named: bytes, leg: LegRow) -> bytes:
         if named not in own or {leg.giver, leg.taker} <= own:
             return named
-        alike = [each for each in stated if is_money(books, each.asset) == is_money(books, leg.asset)]
+        alike = [each for each in charges_of(stated) if firm_route(books, each) == firm_route(books, leg)]
+        if not (leg.is_charge and alike):
+            alike = [x for x in principal_legs(stated) if is_money(books, x.asset) == is_money(books, leg.asset)]
         accounts = {end for each in alike for end in (each.giver, each.taker) if end in own}
         if named in accounts:
             return named
@@ -261,6 +292,38 @@ def _with_own_accounts(
         return next(iter(accounts), side.row.by if side else account)
 
     return tuple(replace(leg, giver=choose(leg.giver, leg), taker=choose(leg.taker, leg)) for leg in legs)
+
+
+def _labelled_legs(books: Books, instruction: _Instruction) -> list[LegRow]:
+    return comparison_legs(books, instruction.row, legs_of(books, instruction.id))
+
+
+def _kept_charges(
+    read: Reading, side: _Instruction, target: _Instruction, own: Set[bytes], legs: Sequence[LegRow]
+) -> list[LegRow]:
+    """Return the charges of a side that its correction keeps, beside the ``legs`` that it takes from the target.
+
+    These are the charges that the target confirms, and those that the firm pays and the target does not mention.
+    """
+    books = read.books
+    if not read.block.has(Gate.LABELLED_CHARGES):  # Both sides must then state the same legs.
+        return []
+    ours, restated = charges_of(_labelled_legs(books, side)), {firm_route(books, leg) for leg in charges_of(legs)}
+    theirs = [*charges_of(_labelled_legs(books, target)), *target.row.added_charges]
+    counterparts: dict[int, LegRow] = {}
+    for must_be_equal, (at, charge) in product((True, False), enumerate(ours)):
+        alike = (each for each in theirs if firm_route(books, each) == firm_route(books, charge))
+        found = next((each for each in alike if each.amount == charge.amount or not must_be_equal), None)
+        if found and at not in counterparts:
+            counterparts[at] = found
+            theirs.remove(found)
+
+    def is_kept(charge: LegRow, counterpart: LegRow | None) -> bool:
+        if counterpart is None:
+            return charge.giver in own
+        return counterpart.amount == charge.amount and firm_route(books, charge) not in restated
+
+    return [charge for at, charge in enumerate(ours) if is_kept(charge, counterparts.get(at))]
 
 
 def _without_foreign_fees(read: Reading, sender: bytes, legs: tuple[LegRow, ...]) -> tuple[LegRow, ...]:

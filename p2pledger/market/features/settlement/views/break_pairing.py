@@ -73,17 +73,25 @@ class Counterparts:
         self._read, self._max_paired = read, max_paired
         self._pairings: dict[frozenset[bytes], Pairing | None] = {}
 
-    def find(self, identifier: bytes, row: InstructionRow, nearest: bytes) -> bytes:
-        """Return the counterparty's waiting instruction that nearly matches this one; empty if there is none."""
+    def find(self, identifier: bytes, row: InstructionRow, nearest: bytes = b"") -> bytes:
+        """Return the counterparty's waiting instruction that nearly matches this one; empty if there is none.
+
+        Without the ``nearest`` neighbour, there is none if the firms have too many sides to pair.
+        """
         books, side = self._read.books, statement_of(self._read.books, identifier, row)
-        if (firms := frozenset((side.by, side.counterparty))) not in self._pairings:
-            is_small = count_waiting(books, side, self._max_paired + 1) <= self._max_paired
-            self._pairings[firms] = pair_breaks(self._read, side) if is_small else None
-        if (pairing := self._pairings[firms]) is None:
+        if (pairing := self._pairing_of(side)) is None:
+            if not nearest:
+                return b""
             neighbour = statement_of(books, nearest, require_instruction(books, nearest))
             return b"" if distance(side, neighbour) is None else nearest
         other = pairing.pairs.get(identifier, (b"", ()))[0]
         return other if other and require_instruction(books, other).is_unmatched else b""
+
+    def _pairing_of(self, side: Statement) -> Pairing | None:
+        if (firms := frozenset((side.by, side.counterparty))) not in self._pairings:
+            is_small = count_waiting(self._read.books, side, self._max_paired + 1) <= self._max_paired
+            self._pairings[firms] = pair_breaks(self._read, side) if is_small else None
+        return self._pairings[firms]
 
 
 def _pair(

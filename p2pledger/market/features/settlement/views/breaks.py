@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import Final
 
@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     Matched,
     Processing,
     Situation,
+    accounts_in,
     legs_of,
     require_instruction,
 )
@@ -159,6 +160,25 @@ class Breaks:
 
     def _amount(self, leg: LegRow) -> str:
         return amount_text(leg.amount, self._read.decimals(leg.asset))
+
+
+def is_second_side(
+    read: Reading, counterparts: Counterparts, identifier: bytes, row: InstructionRow, accounts: Collection[bytes]
+) -> bool:
+    """Return whether a list of these accounts' trades, or of all, shows this instruction's break by its other side."""
+    if not row.is_unmatched or not row.counterparty or row.conflict:
+        return False
+    if not (other := counterparts.find(identifier, row)):
+        return False
+    other_row = require_instruction(read.books, other)
+    if not concerns(read, other, other_row) or wait_of(read, identifier, row) or wait_of(read, other, other_row):
+        return False
+
+    def rank(key: bytes, side: InstructionRow) -> tuple[bool, bool, bytes]:
+        named = side.counterparty, *accounts_in(legs_of(read.books, key))
+        return side.by in accounts, any(each in accounts for each in named), key
+
+    return rank(other, other_row) > rank(identifier, row)
 
 
 def _own_accounts_text(books: Books, sender: bytes, terms: InstructionTerms) -> str:

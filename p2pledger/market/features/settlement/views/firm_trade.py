@@ -38,7 +38,7 @@ from p2pledger.market.features.settlement.timing.closures import foreseen
 from p2pledger.market.features.settlement.views.firm_legs import Trader, labelled_legs
 from p2pledger.market.features.settlement.views.firm_sides import own_trade, takes_part
 from p2pledger.market.features.settlement.views.fulfilment import Fulfilment, OneState, fulfilment_of
-from p2pledger.market.features.settlement.views.instruction_views import concerns, require_visible
+from p2pledger.market.features.settlement.views.instruction_views import concerns, require_visible, signers_of_sides
 from p2pledger.market.features.settlement.views.reasons import Standing
 from p2pledger.market.features.settlement.views.successors import Found, cuts_of, is_allocated, replacements_of
 from p2pledger.market.reading.access import NoView, Reading, optional
@@ -204,12 +204,12 @@ class _View:
         return any(map(self.trader.is_in, legs))
 
     def counterparty(self) -> bytes:
-        """Return the other firm. A closed network hides an account's owner, unless the instruction names that firm."""
+        """Return the other firm. A closed network hides an account's owner, unless it is named or has signed a side."""
         read, row = self._read, self._trade.row
-        firms = set()
+        firms, named = set(), {row.counterparty, row.by, *signers_of_sides(read.books, row).values()}
         for account in self.trader.opposites:
             firm = holder_of(read.books, account)
-            is_known = firm in (row.by, row.counterparty, holder_of(read.books, self.trader.account))
+            is_known = firm in named or firm == holder_of(read.books, self.trader.account)
             firms.add(firm if is_known else holder_of(read.known, account))
         return firms.pop() if len(firms) == 1 else b""
 

@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.orders import orders_over
+from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.venues import Venue
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.indexes import (
@@ -46,6 +47,7 @@ from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.indexes import count_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, encode
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.views import (
     Forecast,
@@ -82,6 +84,25 @@ def instruction_line(identifier: bytes, row: InstructionRow, code: str) -> Instr
         row.settle_day,
         row.due_ms,
     )
+
+
+def signers_of_sides(books: Books, row: InstructionRow) -> dict[bytes, bytes]:
+    """Map the senders of an instruction and of its pair to their signers.
+
+    A broker that signs a side for a customer's sub-account is known to the other firm. The customer is not.
+    """
+    pair = books.row(InstructionRow, row.pair) if row.pair else None
+    return {side.by: signer_of(books, side.by) for side in (row, pair) if side}
+
+
+def with_brokers(read: Reading, line: InstructionLine) -> InstructionLine:
+    """Return a line with the signing broker in place of a sub-account whose owner a closed network hides."""
+    if read.scope.reads_all:
+        return line
+    signers = signers_of_sides(read.books, require_instruction(read.books, line.id))
+    hidden = {sender: firm for sender, firm in signers.items() if firm != sender and not read.owner_name(sender)}
+    by, counterparty = (hidden.get(each, each) for each in (line.by, line.counterparty))
+    return replace(line, by=by, counterparty=counterparty)
 
 
 def instruction(read: Reading, fields: Fields) -> InstructionStatement:

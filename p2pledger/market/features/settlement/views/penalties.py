@@ -9,7 +9,8 @@ from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.quotes import currency_of, price_name
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of, responsible_broker
-from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
+from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
+from p2pledger.market.features.settlement.fails.pricing import reference_price, with_amount
 from p2pledger.market.features.settlement.indexes import MANDATES, PENALTIES, UNPRICED_PENALTIES
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of, require_instruction
 from p2pledger.market.features.settlement.timing.outages import running_days_after
@@ -22,6 +23,8 @@ from p2pledger.market.reading.indexes import EVERYBODY
 from p2pledger.market.reading.terms import units_text
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.fails import (
     CategoryLine,
@@ -79,6 +82,22 @@ def penalty_details(read: Reading, fields: Fields) -> PenaltyDetails:
             if len(lines) == PAGE:
                 return PenaltyDetails(listed, tuple(lines), key)
     return PenaltyDetails(listed, tuple(lines), pager.next)
+
+
+def estimate_penalty(read: Reading, line: PenaltyLine) -> int | None:
+    """Return the amount of a pending penalty at the prices published so far; None if it has no price or is charged."""
+    if line.status != "pending":
+        return None
+    rows = (row for _, row in read.books.rows(Penalty, day_prefix(line.instruction, line.day)))
+    wanted = line.debtor, line.creditor, line.asset, line.quantity
+    penalty = next(row for row in rows if (row.debtor, row.creditor, row.asset, row.quantity) == wanted)
+    block = replace(read.block, prices={})  # An estimate must not fix the price of any task.
+    calendar = require_calendar(read.books, line.calendar)
+    try:
+        price, _ = reference_price(read.books, block, calendar, line.instruction, penalty)
+    except InvalidInput:
+        return None
+    return with_amount(penalty, price).amount
 
 
 def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalty) -> PenaltyLine:

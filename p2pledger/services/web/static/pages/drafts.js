@@ -5,7 +5,7 @@ import { get, getBytes, part, send, token } from "../api.js";
 import { h } from "../dom.js";
 import { canSign, signatureFor, signer } from "../keys.js";
 import { account, keyHolder, link, short, text } from "../links.js";
-import { acting, block, empty, heading, keyChooser, mark, pages, record, save, section, table } from "../parts.js";
+import { acting, block, empty, failure, heading, keyChooser, mark, pages, record, save, section, table } from "../parts.js";
 import { lookUp } from "../signing/description.js";
 import { number, said, t, time } from "../words.js";
 import { operationBlocks } from "./transaction.js";
@@ -14,7 +14,7 @@ import { operationBlocks } from "./transaction.js";
 const MIN_DEADLINE_MS = 2 ** 40;
 
 export default async function ({ page, id }) {
-  return page === "drafts" || !id ? all() : one(id);
+  return page === "drafts" || !id ? all() : one(id).catch(unknownDraft);
 }
 
 /** Drafts are no part of the ledger: they have no past. */
@@ -44,7 +44,7 @@ const postedTable = ({ rows, more }) =>
     rows,
     more,
     columns: [
-      { head: t("draft"), cell: ({ draft }) => short(draft.id) },
+      { head: t("draft"), cell: ({ draft }) => link(address("posted_draft", draft.id), short(draft.id)) },
       { head: t("operations"), cell: (line) => text(line.description) },
       { head: t("draft.proposer"), cell: ({ draft }) => account(draft, "by") },
       { head: t("draft.missing"), cell: ({ draft }) => draft.missing.map((each, at) => h("div", {}, text(draft.missing_names?.[at] || each))) },
@@ -77,6 +77,13 @@ async function withSummaries(operations) {
   const records = await lookUp("records", operations.flatMap(({ fields }) => Object.values(fields)).filter((value) => typeof value === "string" && /^[0-9a-f]{64}$/.test(value)));
   const explained = ([name, value]) => [name, records.has(value) ? `${records.get(value).summary} (${value})` : value];
   return operations.map((each) => ({ ...each, fields: Object.fromEntries(Object.entries(each.fields).map(explained)) }));
+}
+
+/** The page of a draft that is gone, or hidden from this reader. A closed network does not say which. */
+export function unknownDraft(error) {
+  if (error.code !== "unknown_draft") throw error;
+  const advice = [signer() && h("p", {}, t("draft.hidden", { name: signer().name })), canSign() && keyChooser()];
+  return { title: t("draft"), body: [heading("", t("draft")), block("", [failure(error), h("div", { class: "fields" }, advice)])] };
 }
 
 async function one(id) {
@@ -112,6 +119,10 @@ async function one(id) {
   };
 }
 
+/** Says why the reader's key has nothing to sign. `isAsked`: it is a key of one of the draft's signers. */
+export const whyNotYours = (isAsked) =>
+  h("p", { class: isAsked ? "why" : "notice" }, isAsked ? t("draft.not_yours", { name: signer().name }) : t("draft.wrong_key", { name: signer().name }));
+
 function actions(draft) {
   const path = `drafts/${draft.id}`;
   const result = h("div", { role: "status" });
@@ -135,7 +146,7 @@ function actions(draft) {
   };
   const needsKey = !draft.is_complete && !waitsForReader(draft);
   return h("div", { class: "fields" },
-    needsKey && signer() && h("p", { class: "why" }, t("draft.not_yours", { name: signer().name })),
+    needsKey && signer() && whyNotYours(draft.signers.some((each) => [...each.keys, ...each.signed_keys].includes(signer().key))),
     needsKey && (canSign() ? keyChooser() : h("p", { class: "why" }, t("problem.cannot_sign"))),
     h("div", { class: "buttons" },
       waitsForReader(draft) && button("sign", "first", sign),

@@ -5,6 +5,7 @@ import { h } from "../dom.js";
 import { account, block as blockLink, instruction, link, namedAsset, partyLabel, text } from "../links.js";
 import { address, here } from "../address.js";
 import { block, empty, following, heading, mark, record, table, timeline } from "../parts.js";
+import { lookUp } from "../signing/description.js";
 import { instructionState, isOpen, needsSomebody, tradeState } from "../states.js";
 import { blockSteps, timed } from "../steps.js";
 import { amount, number, said, t, time } from "../words.js";
@@ -15,21 +16,25 @@ export default async function ({ id, parameters, signal }) {
   const firm = { account: parameters.get("account") ?? "" };
   const answer = await get(`instructions/${part(id)}`, firm);
   const { line } = answer.instruction.told;
+  const other = answer.trade?.counterparty;
+  const mayReadOther = Boolean((await lookUp("accounts", [other])).get(other)?.policy);
+  const show = (found) => view(found, mayReadOther);
   return {
-    title: t("instruction.title", { reference: nameOf(line) }),
-    body: isOpen(line) || answer.trade?.pieces.some((each) => OPEN_PIECES.has(each.status)) ? following(signal, () => get(`instructions/${line.id}`, firm), view, answer) : view(answer),
+    title: t("instruction.title", { reference: nameOf(line, answer.trade) }),
+    body: isOpen(line) || answer.trade?.pieces.some((each) => OPEN_PIECES.has(each.status)) ? following(signal, () => get(`instructions/${line.id}`, firm), show, answer) : show(answer),
   };
 }
 
-const nameOf = (line) => line.reference || line.id.slice(0, 12);
+/** A whole trade goes by the firm's own reference, and a part or an allocation by its name. */
+const nameOf = (line, trade) => ([trade?.trade, trade?.side].includes(line.id) && trade.own_reference) || line.reference || line.id.slice(0, 12);
 
-function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place, charges, trade }) {
+function view({ instruction: { told, why, sides, short }, forecast, steps: reached, block_steps, retired, place_of_trade: place, charges, trade }, mayReadOther) {
   const { line } = told;
   const charged = charges ? [...charges.own, ...charges.added] : [];
   // An instruction that allocations or novated sides have replaced is cancelled, but its trade is not.
   const standsForTrade = line.processing === "cancelled" && trade && [line.id, told.pair].includes(trade.trade);
   return [
-    heading(t("instruction"), text(nameOf(line)), standsForTrade ? tradeState(trade.status) : instructionState(line)),
+    heading(t("instruction"), text(nameOf(line, trade)), standsForTrade ? tradeState(trade.status) : instructionState(line)),
     retired && h("p", { class: "prose" }, t("instruction.retired"), " ", link(address("record", line.id), t("record"))),
     h("div", { class: "sections" },
       needsSomebody(line) && obstacle(told, why, sides, short),
@@ -47,7 +52,7 @@ function view({ instruction: { told, why, sides, short }, forecast, steps: reach
         [t("pair"), told.pair && instruction(told.pair, t("pair.link"))],
         [t("stopped_by"), told.stopped_by.length ? told.stopped_by.map((order) => [link(address("order", order), t("order")), " "]) : null],
       ])),
-      trade && block(t("firm_trade"), firmTrade(trade), { wide: true }),
+      trade && block(t("firm_trade"), firmTrade(trade, mayReadOther), { wide: true }),
       block(t("instruction.legs"), legs(told.legs, t("instruction.legs")), { wide: true }),
       charged.length > 0 && block(t("instruction.charges"), legs(charged, t("instruction.charges")), { wide: true }),
       block(t("instruction.participants"), participants(told.participants, sides), { wide: true })),
@@ -55,12 +60,14 @@ function view({ instruction: { told, why, sides, short }, forecast, steps: reach
 }
 
 /** The whole trade as one firm sees it, over all its parts, allocations and novated sides. */
-function firmTrade(trade) {
+function firmTrade(trade, mayReadOther) {
   const lines = ["deliveries", "price", "charges"].flatMap((kind) => trade[kind].map((line) => ({ ...line, kind })));
   return [
     record([
-      [t("firm_trade.for"), [account(trade), trade.counterparty && [" · ", link(here({ account: trade.counterparty }), t("firm_trade.other"))]]],
+      [t("firm_trade.for"), [account(trade), mayReadOther && [" · ", link(here({ account: trade.counterparty }), t("firm_trade.other"))]]],
       [t("firm_trade.own_reference"), trade.own_reference && text(trade.own_reference)],
+      [t("review.reference"), trade.common_reference && text(trade.common_reference)],
+      [t("counterparty"), trade.counterparty && account(trade, "counterparty")],
       [t("state"), tradeState(trade.status)],
     ]),
     lines.length > 0 && table({
@@ -121,16 +128,19 @@ function steps({ line, participants, expires_at }, moments, why) {
   const isLocked = moment.irrevocable?.height > 0;
   const isFinal = moment.final?.height > 0;
   const waiting = participants.filter((each) => !each.affirmed).map((each) => each.account_label ?? partyLabel(each.name)).join(", ");
+  // An instruction's next task is an attempt to settle it, or else its expiry.
+  const attemptsAt = isMatched && (isLocked || !expires_at || line.due_at < expires_at) && line.due_at;
+  const expiresAt = open && !isLocked && (expires_at ?? (!isMatched && line.due_at));
   const last = isOpen(line) || isFinal
     ? step("final", isFinal, {
       stuck: line.settlement === "failing" && isLocked,
-      note: isFinal ? null : line.due_at ? [t("due"), " ", time(line.due_at)] : null,
+      note: !isFinal && attemptsAt && [line.settlement === "failing" ? t("instruction.next_attempt") : t("due"), " ", time(attemptsAt)],
     })
     : { ...(line.rule.startsWith("replaced by") ? { name: t("state.replaced"), state: "done" } : { name: said("state", line.processing), state: "failed" }), note: text(why || said("code", line.code)) };
   return [
     step("entry", true),
     step("matched", isMatched, { stuck: open && !isMatched && line.code !== "CMIS", note: isMatched ? null : waiting && t("waits_for", { who: waiting }) }),
-    step("irrevocable", isLocked, { stuck: isMatched && !isLocked && needsSomebody(line), note: isLocked ? null : expires_at && [t("expires"), " ", time(expires_at)] }),
+    step("irrevocable", isLocked, { stuck: isMatched && !isLocked && needsSomebody(line), note: expiresAt && [t("expires"), " ", time(expiresAt)] }),
     last,
   ];
 }

@@ -10,8 +10,9 @@ import { language, said, t, time } from "../words.js";
 
 /** Names a party's own instructions by its own references, and others that have no common one by their senders', on this page and the following ones. */
 export async function withOwnReferences({ rows, more, ...page }, party) {
-  const terms = await lookUp("instructions", rows.filter(({ line }) => !line.reference || party.accounts.includes(line.by) || line.by_owner === party.name).map(({ line }) => line.id));
-  const named = rows.map((row) => ({ ...row, line: { ...row.line, reference: terms.get(row.line.id)?.own_reference || row.line.reference } }));
+  const isOwn = (line, end) => party.accounts.includes(line[end]) || line[`${end}_owner`] === party.name;
+  const terms = await lookUp("instructions", rows.filter(({ line }) => !line.reference || isOwn(line, "by")).map(({ line }) => line.id));
+  const named = rows.map((row) => ({ ...row, isOwnTurn: isOwn(row.line, "counterparty") && !isOwn(row.line, "by"), line: { ...row.line, reference: terms.get(row.line.id)?.own_reference || row.line.reference } }));
   return { ...page, rows: named, more: more && (async () => withOwnReferences(await more(), party)) };
 }
 
@@ -27,12 +28,15 @@ export const instructionTable = (caption, none) => ({ rows, more }) =>
       { head: t("by"), cell: ({ line }) => account(line, "by"), by: ({ line }) => line.by_name },
       { head: t("counterparty"), cell: ({ line }) => account(line, "counterparty"), by: ({ line }) => line.counterparty_name ?? "" },
       { head: t("settle_day"), cell: ({ line }) => line.settle_day, by: ({ line }) => line.settle_day },
-      { head: t("state"), cell: ({ line, why }) => [instructionState(line), reason(line, why)], by: ({ line }) => line.code },
+      { head: t("state"), cell: ({ line, why, isOwnTurn }) => [instructionState(line), reason(line, why, isOwnTurn)], by: ({ line }) => line.code },
     ],
   });
 
-export const reason = (line, why) =>
-  (why || line.code) && h("span", { class: "why" }, line.code && [h("code", { title: said("code", line.code) }, line.code), " "], text(why && (language() === "en" || !line.code) ? why : said("code", line.code)));
+/** The ledger's sentences are English, so other languages explain the code. With `isOwnTurn`, the missing side is the reader's. */
+export function reason({ code }, why, isOwnTurn = false) {
+  const meaning = code && (code === "CMIS" && isOwnTurn ? t("work.your_turn") : said("code", code));
+  return (why || code) && h("span", { class: "why" }, code && [h("code", { title: meaning }, code), " "], text(why && (language() === "en" || !code) ? why : meaning));
+}
 
 /** Messages are no part of the ledger: they have no past. */
 export const refusedMessages = () => pages("exceptions/messages", { at: "" });

@@ -48,7 +48,8 @@ async function desk(who, signal) {
   const party = await get(path);
   const trades = async (list) => withOwnReferences(await pages(list, { party: who }), party);
   const load = () => Promise.all([get(`${path}/positions`), trades("exceptions"), trades("due"), waitingDrafts(who), allPages("views/customer_holdings", { party: who })]);
-  const [today, markets, status] = await Promise.all([load(), get("markets"), get("status", { at: "" })]);
+  const customers = (limit) => pages(`${path}/customers`, { holdings: true, limit });
+  const [today, markets, status, first] = await Promise.all([load(), get("markets"), get("status", { at: "" }), customers(1).catch(() => null)]);
   const defaults = markets.lines.filter((line) => line.defaults.some((each) => party.accounts.includes(each)));
   // Tasks cost as much as all open trades, so the rest of the page does not wait for them.
   const [summary, taskList, newest] = [h("div", {}), h("div", { class: "sections" }), { today, tasks: null }];
@@ -60,10 +61,11 @@ async function desk(who, signal) {
   };
   const [tasks, ...ahead] = await Promise.all([
     section(t("desk.tasks"), () => get(`${path}/tasks`), summarising("tasks", taskTable), { wide: true, live: signal }),
+    first?.rows.length > 0 && section(t("desk.customers"), () => customers(100), customerTable, { wide: true, live: signal }),
     section(t("ladder"), () => get(`${path}/ladder`), ladders, { wide: true, live: signal }),
     section(t("desk.income"), () => get(`${path}/income`), incomeTable, { wide: true, live: signal }),
     section(t("obligations"), () => pages(`${path}/obligations`), obligationTable, { wide: true, live: signal }),
-    section(t("penalties"), () => pages("views/penalty_details", { party: who }), penaltyTable, { wide: true, live: signal }),
+    section(t("penalties"), () => pages(`${path}/penalties`), penaltyTable, { wide: true, live: signal }),
     section(t("book.open_orders"), () => pages(`${path}/trading-orders`), tradingOrderTable, { wide: true, live: signal }),
     section(t("board.negotiations"), () => pages("views/negotiations", { party: who }), negotiationTable, { wide: true, live: signal }),
     section(t("menu.repos"), () => pages("repos", { party: who }), repoTable, { wide: true, live: signal }),
@@ -127,11 +129,12 @@ function taskTable({ party, lines, time: now }) {
 /** Task -> the kind of object in its reference, where that has a page. */
 const OBJECTS = {
   correct_instruction: "instruction",
-  add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", cover: "instruction", set_hold: "instruction",
+  add_legs: "instruction", affirm: "instruction", buy_in: "instruction", cancel: "instruction", compare: "instruction", cover: "instruction", deliver: "instruction", set_hold: "instruction",
   publish_value: "contract", release_collateral: "contract", secure_contract: "contract", transfer: "contract",
   resume_book: "book", close_out_repos: "repo", cover_repo: "repo", move_repo_margin: "repo",
   report_milestone: "offering", reveal_secret: "offering", subscribe: "offering",
   appeal_order: "order", review_appeal: "order",
+  review_draft: "posted_draft", sign_draft: "posted_draft",
 };
 
 function taskLink(task, party) {
@@ -158,6 +161,29 @@ function positions(lines) {
       { head: t("total"), cell: (line) => amount(line.total), by: (line) => line.total, number: true },
       { head: t("bucket.free"), cell: (line) => amount(free(line)), by: free, number: true },
       { head: t("set_aside"), cell: (line) => setAside(line) },
+    ],
+  });
+}
+
+/** A line for each holding of a broker's customers, and one for each empty sub-account. */
+function customerLines({ rows, more }) {
+  const lines = rows.flatMap(({ holdings, ...place }) => (holdings.length ? holdings.map((holding) => ({ ...place, holding })) : [place]));
+  return { rows: lines, more: more && (async () => customerLines(await more())) };
+}
+
+function customerTable(page) {
+  const figure = (head, value) => ({ head, cell: ({ holding }) => holding && amount(value(holding)), by: ({ holding }) => (holding ? value(holding) : "0"), number: true });
+  return table({
+    caption: t("desk.customers"),
+    saves: true,
+    ...customerLines(page),
+    columns: [
+      { head: t("desk.customer"), cell: (line) => text(line.customer_name), by: (line) => line.customer_name },
+      { head: t("account"), cell: (line) => [account(line), line.holding?.is_share && h("span", { class: "why" }, said("bucket", "share"))] },
+      { head: t("asset"), cell: ({ holding }) => (holding ? namedAsset(holding) : t("desk.no_positions")), by: ({ holding }) => holding?.asset ?? "" },
+      figure(t("bucket.free"), (holding) => minus(holding.free, holding.frozen)),
+      figure(t("set_aside"), (holding) => holding.locked),
+      figure(t("frozen"), (holding) => holding.frozen),
     ],
   });
 }

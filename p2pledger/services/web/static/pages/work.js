@@ -4,7 +4,7 @@ import { address, at, go, here } from "../address.js";
 import { get, part, token } from "../api.js";
 import { h, renew, show } from "../dom.js";
 import { canSign, signer } from "../keys.js";
-import { account, accounts, instruction, link, short, text, visible } from "../links.js";
+import { account, accounts, link, short, text, visible } from "../links.js";
 import { keepFresh } from "../live.js";
 import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
 import { Description, lookUp } from "../signing/description.js";
@@ -46,8 +46,8 @@ const OPERATIONS = {
 const actorsOf = (row, action) => row.actions.filter((each) => each.action === action);
 
 /** Returns the steps of an action on trades, or null if the clerk gives up. */
-async function stepsOf(action, rows) {
-  if (action === "affirm_own") return askForBookings(rows.map((row) => ({ terms: row.terms, account: actorsOf(row, action)[0].account })));
+async function stepsOf(action, party, rows) {
+  if (action === "affirm_own") return askForBookings(party, rows.map((row) => ({ terms: row.terms, account: actorsOf(row, action)[0].account })));
   const edited = action === "correct" ? await editTerms(rows.map((row) => row.terms)) : [];
   if (!edited) return null;
   const [steps, network] = [[], await get("network")];
@@ -57,9 +57,9 @@ async function stepsOf(action, rows) {
   return steps;
 }
 
-async function act(action, rows) {
+async function act(action, party, rows) {
   if (!(action in OPERATIONS)) return review(action, rows);
-  const steps = await stepsOf(action, rows);
+  const steps = await stepsOf(action, party, rows);
   if (!steps) return false;
   return review(action, [...Map.groupBy(steps, (step) => step.by)].map(([by, own]) => ({ by, steps: own.map((step, place) => ({ ...step, number: place + 1 })) })));
 }
@@ -76,8 +76,8 @@ async function readTrades(party, queue) {
     const isForBroker = ({ account: id, signer: broker }) => party.accounts.includes(id) && !party.accounts.includes(broker) && party.account !== id;
     if (trade.actions.some(isForBroker)) return { ...trade, id: line.id, words: nameOf(terms), actions: [], broker: trade.actions.find(isForBroker) };
     const actions = trade.actions.filter(({ action }) => !(needsBooking && ["affirm", "affirm_separate"].includes(action)));
-    const accepting = theirs && theirs.legs.length === theirs.leg_count ? actorsOf(trade, "correct") : [];
-    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, ...terms.legs.flatMap((leg) => [leg.asset, leg.asset_name, ...["giver", "taker"].map((side) => labelOf(leg, side))])];
+    const accepting = theirs ? actorsOf(trade, "correct") : [];
+    const words = [nameOf(terms), terms.reference, theirs?.own_reference, line.code, line.settle_day, labelOf(line, "by"), labelOf(line, "counterparty"), ...terms.legs.flatMap((leg) => [leg.asset, leg.asset_name, ...["giver", "taker"].map((side) => labelOf(leg, side))])];
     return { ...trade, id: line.id, words: words.join(" "), actions: [...actions, ...accepting.map((each) => ({ ...each, action: "accept" }))] };
   });
   return { rows: sortedBy(rows, (row) => `${row.line.settle_day} ${nameOf(row.terms)}`), assets, hasAllQueues: !all.more, isCut: Boolean(found.more) };
@@ -129,17 +129,19 @@ function tradeColumns(queue, party, assets) {
   const otherSide = (row) => (isOwn(row, row.line.by) || (isByOwnBroker(row) && !isOwn(row, row.line.counterparty)) ? "counterparty" : "by");
   const legLine = (row, leg) => h("div", { class: "leg" },
     h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
-  const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.deliverer_label, leg.receiver_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
-  const values = (side) => ({ head: t(`work.${side}`), number: true, cell: (row) => row.differences.map((each) => h("div", { class: side }, text(visible(labelled(row, each, side))))) });
+  const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.giver_label, leg.taker_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
+  const ownAccount = (row) => [row.terms.by, row.terms.counterparty, ...row.terms.legs.flatMap((leg) => [leg.giver, leg.taker])].find((id) => isOwn(row, id));
+  const values = (row, difference) => ["ours", "theirs"].map((side) => h("div", {}, h("small", {}, t(`work.${side}`)), " ", h("span", { class: side }, text(visible(labelled(row, difference, side))))));
+  const differences = (row) => (row.theirs ? row.differences.map((each) => h("div", { class: "difference" }, said("differs", each.field), values(row, each))) : text(row.why));
   return [
-    { head: t("reference"), cell: (row) => [instruction(row.id, nameOf(row.terms)), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held"))), row.broker && h("span", { class: "why" }, said("task", "ask_broker"), ": ", account(row.broker, "signer"))] },
+    { head: t("reference"), cell: (row) => [link(address("instruction", row.id, { account: ownAccount(row) ?? null }), text(nameOf(row.terms))), row.queues.includes("affirm") && !isOwn(row, row.line.by) && h("span", { class: "why" }, t("work.their_reference")), row.approvals.length > 0 && h("div", {}, mark("wait", t("work.requested"))), queue !== "held" && row.queues.includes("held") && h("div", {}, mark("plain", t("queue.held"))), row.broker && h("span", { class: "why" }, said("task", "ask_broker"), ": ", account(row.broker, "signer"))] },
     { head: t("counterparty"), cell: (row) => [account(row.line, otherSide(row)), row.theirs && h("span", { class: "why" }, text(nameOf(row.theirs)))] },
     { head: t("field.legs"), cell: (row) => [row.terms.legs.slice(0, 4).map((leg) => h("div", {}, securityName(leg.asset, assets))), row.terms.legs.slice(0, 4).map((leg) => legLine(row, leg)), row.terms.legs.length > 4 && "…", customers(row)] },
     { head: t("trade.price"), number: true, cell: (row) => priceOf(splitLegs(termsOf(row.terms).legs, assets) ?? {}, assets) },
     { head: t("settle_day"), cell: (row) => text(row.line.settle_day) },
-    ...(queue === "breaks"
-      ? [{ head: t("work.differs"), cell: (row) => (row.theirs ? row.differences.map((each) => h("div", {}, said("differs", each.field))) : text(row.why)) }, values("ours"), values("theirs")]
-      : [{ head: t("state"), cell: ({ line, why }) => [instructionState(line), reason(line.code === "OTHR" ? {} : line, why)] }]),
+    queue === "breaks"
+      ? { head: t("work.differs"), cell: differences }
+      : { head: t("state"), cell: ({ line, why, queues }) => [instructionState(line), reason(line.code === "OTHR" ? {} : line, why, queues.includes("affirm"))] },
   ];
 }
 
@@ -183,7 +185,7 @@ export default async function ({ id, parameters, signal }) {
   const run = (action) => acting(result, async () => {
     if (isActing) return;
     isActing = true;
-    if (await act(action, targets(action)).finally(() => { isActing = false; })) selected.clear();
+    if (await act(action, party, targets(action)).finally(() => { isActing = false; })) selected.clear();
     list.ariaBusy = "true";
     await load().finally(() => { list.ariaBusy = null; });
   });

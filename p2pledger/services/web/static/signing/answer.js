@@ -31,7 +31,7 @@ export function answerForm(operation, fields, build) {
   const form = h("form", {
     class: "filter screen",
     onsubmit: (event) => { event.preventDefault(); submit(event); },
-    oninput: () => form.toggleAttribute("data-unfolded", true), // A new block must not clear her input.
+    oninput: () => form.toggleAttribute("data-edited", true), // A new block must not clear her input.
   }, fields, h("button", { class: "first", name: operation }, said("act", operation)));
   return [form, result];
 }

@@ -35,6 +35,7 @@ const decodeAll = (encoded) => encoded.map(decodeOperation).filter((each) => eac
   .flatMap((each) => [each, ...(each.name === "post_draft" ? decodeAll(each.fields.operations) : [])]);
 const dayText = (day) => new Date(Number(day) * DAY_MS).toJSON()?.split("T")[0] ?? String(day);
 const clock = (minutes) => [minutes / 60n, minutes % 60n].map((each) => String(each).padStart(2, "0")).join(":");
+const isSameRoute = (one, other) => ["giver", "taker", "asset"].every((name) => one[name] === other[name]);
 const referenceOf = ({ fields, terms }) => visible(terms?.own_reference || terms?.reference || fields.own_reference || "");
 
 function title({ name, fields }) {
@@ -45,6 +46,33 @@ function title({ name, fields }) {
 function legsOf({ name, fields, terms }) {
   if (name === "transfer") return [{ ...fields, giver: fields.source, taker: fields.target }];
   return WITH_LEGS.includes(name) ? fields.legs : terms?.legs ?? [];
+}
+
+/** Returns operations without those that concern an instruction again, as for a broker and for its customer. */
+const oncePerInstruction = (operations) => new Map(operations.map((each) => [each.fields.instruction ?? each, each])).values().toArray();
+
+/** Returns `{leg, former}` for each leg of a correction, and then `{former}` for each leg that it drops. */
+function compareLegs(legs, formerLegs) {
+  const [lines, left] = [legs.map((leg) => ({ leg })), new Set(formerLegs)];
+  for (const fits of [(one, other) => isSameRoute(one, other) && one.amount === other.amount, isSameRoute]) {
+    for (const line of lines.filter((each) => !each.former)) left.delete(line.former = left.values().find((each) => fits(each, line.leg)));
+  }
+  return [...lines, ...left.values().map((former) => ({ former }))];
+}
+
+/** Returns the place of trade and the labels that a correction replaces. An instruction's terms have neither. */
+async function replacedBy({ fields: { instruction, venue, otc, labels }, schema, terms }, assets) {
+  const replaced = {};
+  if (venue || otc) {
+    const place = await get("views/place_of_trade", { instruction });
+    Object.assign(replaced, { venue: place.venue, otc: place.otc });
+  }
+  if (labels?.length) {
+    const [{ positions }, { members }] = [await get("views/instruction_charges", { instruction }), schema.fields.find((each) => each.name === "labels").item];
+    const codeOf = (name) => BigInt(Object.keys(members).find((code) => members[code] === name));
+    replaced.labels = terms.legs.map((leg, at) => codeOf(positions.includes(at) ? "charge" : assets.get(leg.asset)?.is_money ? "price" : "delivery"));
+  }
+  return replaced;
 }
 
 export class Description {
@@ -76,8 +104,11 @@ export class Description {
     }
     const offered = all().map((each) => each.offering?.security);
     const named = (kind, ofLeg) => all().flatMap((each) => [...valuesOfKind(kind, each.schema, each.fields), ...(each.terms?.legs ?? []).flatMap(ofLeg)]);
+    const assets = await lookUp("assets", [...named("AssetName", (leg) => leg.asset), ...offered]);
+    for (const each of all().filter(({ name, fields }) => name === "correct_instruction" && known.has(fields.instruction))) Object.assign(each.terms, await replacedBy(each, assets));
     const inCalls = all().filter((each) => each.name === "call_application").flatMap((each) => accountsIn(each.fields.arguments));
-    const [accounts, assets] = await Promise.all([lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls]), lookUp("assets", [...named("AssetName", (leg) => leg.asset), ...offered])]);
+    const replaced = all().flatMap(({ terms }) => [terms?.counterparty, terms?.venue]);
+    const accounts = await lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls, ...replaced]);
     const unexplained = all().filter((each) => !each.terms && !each.fields.draft);
     const records = await lookUp("records", unexplained.flatMap((each) => valuesOfKind("Reference", each.schema, each.fields)));
     return Object.assign(new Description(), { decoded, accounts, assets, records });
@@ -90,7 +121,7 @@ export class Description {
   /** Returns the number of operations of each kind, with the sums of their legs. */
   totals(steps) {
     const kinds = Map.groupBy(steps.flatMap((step) => this.decoded.get(step)), title);
-    return [...kinds].map(([kind, operations]) => h("div", { class: "totals" },
+    return [...kinds].map(([kind, all]) => [kind, oncePerInstruction(all)]).map(([kind, operations]) => h("div", { class: "totals" },
       h("div", {}, h("strong", {}, `${number(operations.length)} × ${kind}`), " ", operations.length <= 3 && text(operations.map(referenceOf).filter(Boolean).join(", "))),
       this.#legs([...Map.groupBy(operations.flatMap(legsOf), (leg) => leg.asset + leg.giver + leg.taker).values()]
         .map((legs) => ({ ...legs[0], amount: legs.reduce((sum, leg) => sum + leg.amount, 0n) })))));
@@ -105,6 +136,7 @@ export class Description {
       const call = name === "call_application" ? argumentsText(fields.arguments, (id) => this.accounts.get(id)?.account_name ?? id) : null;
       if (call !== null) omitted.push("method", "arguments");
       const isCorrection = name === "correct_instruction";
+      if (isCorrection) omitted.push(!fields.counterparty && "counterparty", ...(fields.venue || fields.otc ? [] : ["venue", "otc"])); // They stay.
       const price = priceOf(splitLegs(legsOf(operation), this.assets) ?? {}, this.assets);
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
       return h("div", { class: "totals" },
@@ -154,12 +186,13 @@ export class Description {
     ];
   }
 
+  /** Shows legs. With `formerLegs`, it marks each one that is changed, added or removed. */
   #legs(legs, formerLegs) {
-    return h("div", { class: "movements" }, legs.map((leg) => {
-      const former = (formerLegs || []).filter((each) => ["giver", "taker", "asset"].every((name) => each[name] === leg[name]));
-      return h("div", {}, this.#account(leg.giver), " → ", this.#account(leg.taker), " ",
-        former.length === 1 && former[0].amount !== leg.amount && [h("del", {}, this.#amount(former[0].amount, leg.asset)), " "], this.#namedAmount(leg.amount, leg.asset));
-    }));
+    const route = (leg) => [this.#account(leg.giver), " → ", this.#account(leg.taker), " "];
+    return h("div", { class: "movements" }, compareLegs(legs, formerLegs || []).map(({ leg, former }) => (leg
+      ? h("div", {}, route(leg), former && former.amount !== leg.amount && [h("del", {}, this.#amount(former.amount, leg.asset)), " "], this.#namedAmount(leg.amount, leg.asset),
+        formerLegs && !former && [" ", mark("warn", t("review.added"))])
+      : h("div", {}, h("del", {}, route(former), this.#namedAmount(former.amount, former.asset)), " ", mark("bad", t("review.removed"))))));
   }
 
   /** Shows a subscription's quantity, and its highest cost unless a rate decides that. */
@@ -190,10 +223,11 @@ export class Description {
     const assetsIn = (some) => some.filter((each) => each.kind === "AssetName").map((each) => values[each.name]).filter(Boolean);
     return fields.map((field, at) => {
       const [value, before] = [values[field.name] ?? "", former?.[field.name]];
-      const isChanged = before !== undefined && field.name in values && before !== value;
+      const isChanged = before !== undefined && field.name in values && String(before) !== String(value);
       if (omitted.includes(field.name) || (value === "" && !isChanged)) return null;
       const asset = field.of ? assetsIn(fields.filter((each) => each.name === field.of))[0] : assetsIn(fields.slice(0, at)).at(-1) ?? assetsIn(fields)[0];
-      return [h("span", { class: "term" }, said("field", field.name), ": ", isChanged && [h("del", {}, this.#value(field, before)), " "], this.#value(field, value, asset)), " "];
+      return [h("span", { class: "term" }, said("field", field.name), ": ", isChanged && before !== "" && [h("del", {}, this.#value(field, before)), " "], this.#value(field, value, asset),
+        isChanged && before === "" && [" ", mark("warn", t("review.added"))]), " "];
     });
   }
 
@@ -216,6 +250,7 @@ export class Description {
       case "TimeOfDay": return clock(value);
       case "UtcOffset": return value < 1440n ? `-${clock(1440n - value)}` : `+${clock(value - 1440n)}`;
       case "Weekday": return new Date(Number(value + 4n) * DAY_MS).toUTCString().slice(0, 3);
+      case "Switch": return value ? t("yes") : t("no");
       case "Choice": return field.members[value];
       case "OperationCode": return schemaWithCode(value)?.name ?? String(value);
       case "Reference": return [this.records.has(value) && [h("strong", {}, text(visible(this.records.get(value).summary))), " "], short(value)];

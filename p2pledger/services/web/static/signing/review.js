@@ -3,13 +3,16 @@
 import { Problem, get, part } from "../api.js";
 import { h, show } from "../dom.js";
 import { signer } from "../keys.js";
-import { account, keyHolder, short, text, visible } from "../links.js";
-import { acting, failure, inPages, mark, table } from "../parts.js";
+import { account, keyHolder, partyLabel, short, text, visible } from "../links.js";
+import { acting, allPages, failure, inPages, mark, table } from "../parts.js";
 import { ascii } from "../proof/bytes.js";
 import { amount, number, said, t } from "../words.js";
 import { Description, lookUp } from "./description.js";
 import { termsOf, withPlace } from "./operations.js";
 import { Sender } from "./sender.js";
+
+/** A further customer's sub-account can be typed, as BROKER/CUSTOMER. */
+const MAX_LISTED_CUSTOMERS = 5000;
 
 export const nameOf = (terms) => visible(terms.own_reference || terms.reference || terms.id.slice(0, 12));
 
@@ -50,7 +53,7 @@ export async function editTerms(instructions) {
   const [edited, result] = [structuredClone(instructions), h("div", {})];
   const input = (record, name, label, type = "text") => h("label", {}, label, h("input", { type, name, value: record[name], max: type === "date" && "9999-12-31", min: type === "date" && "1970-01-01", required: !["reference", "place"].includes(name), oninput: ({ target }) => { record[name] = target.value; } }));
   const form = h("form", {}, edited.map((terms) => [h("h3", {}, text(nameOf(terms))), h("div", { class: "filter" },
-    terms.legs.map((leg) => input(leg, "amount", leg.asset)),
+    terms.legs.map((leg) => input(leg, "amount", h("span", {}, leg.asset, terms.legs.length > 2 && h("small", { class: "why" }, account(leg, "giver"), " → ", account(leg, "taker"))))),
     ["trade_day", "settle_day"].map((name) => input(terms, name, said("field", name), "date")), input(terms, "reference", t("review.reference")),
     terms.own_reference && input(terms, "place", t("review.place")))]));
   let found = null;
@@ -64,12 +67,19 @@ export async function editTerms(instructions) {
   return found;
 }
 
-/** Asks for the firm's booking of each trade. Returns the steps that enter or correct its sides, or null if the clerk gives up. */
-export async function askForBookings(trades) {
-  const result = h("div", {});
+/** Returns a map from the names of a firm's accounts and of its customers' sub-accounts to their identifiers. */
+async function accountChoices(party) {
+  const { rows } = await allPages(`parties/${party.account}/customers`, { limit: 1000 }, MAX_LISTED_CUSTOMERS);
+  const own = party.accounts.map((id) => [id === party.account && party.name ? partyLabel(party.name) : id, id]);
+  return new Map([...own, ...rows.map((line) => [line.account_label ?? line.account, line.account])]);
+}
+
+/** Asks for a firm's booking of each trade. Returns the steps that enter or correct its sides, or null if the clerk gives up. */
+export async function askForBookings(party, trades) {
+  const [result, choices] = [h("div", {}), await accountChoices(party)];
   const bookings = trades.map((trade) => ({ ...trade, given: {}, refusal: h("div", {}) }));
-  const input = (given, name, label) => h("label", {}, label, h("input", { name, autocomplete: "off", required: name === "own_reference", oninput: ({ target }) => { given[name] = target.value.trim(); } }));
-  const form = h("form", {}, bookings.map(({ terms, given, refusal }) => [
+  const input = (given, name, label) => h("label", {}, label, h("input", { name, autocomplete: "off", list: name === "account" && "own-accounts", required: name === "own_reference", oninput: ({ target }) => { given[name] = target.value.trim(); } }));
+  const form = h("form", {}, h("datalist", { id: "own-accounts" }, [...choices.keys()].map((value) => h("option", { value }))), bookings.map(({ terms, given, refusal }) => [
     h("h3", {}, text(nameOf(terms))),
     h("p", {}, terms.legs.slice(0, 4).map((leg) => [amount(leg.amount, leg.asset), " ", leg.asset_name && h("small", {}, text(visible(leg.asset_name))), " "])),
     h("div", { class: "filter" }, input(given, "own_reference", t("review.own_reference")), input(given, "account", t("review.own_account")), input(given, "common_reference", t("review.reference")), input(given, "place", t("review.place"))),
@@ -82,8 +92,9 @@ export async function askForBookings(trades) {
     for (const booking of bookings) {
       show(booking.refusal);
       const { place, ...given } = booking.given;
-      await Promise.all([get("views/affirmation", { ...given, instruction: booking.terms.id, account: given.account || booking.account }), placeNamed(place)])
-        .then(([answer, named]) => steps.push({ by: answer.signer, operations: [withPlace(answer.operation, named)] }), (error) => show(booking.refusal, failure(error)));
+      const propose = () => get("views/affirmation", { ...given, instruction: booking.terms.id, account: choices.get(given.account) ?? (given.account || booking.account) });
+      await Promise.all([propose(), placeNamed(place)])
+        .then(([answer, named]) => steps.push({ by: answer.signer, operations: [withPlace(answer.operation, named)], check: propose }), (error) => show(booking.refusal, failure(error)));
     }
     form.querySelector(".failure")?.scrollIntoView();
     if (steps.length < bookings.length) return;
@@ -104,6 +115,7 @@ async function perform(action, sender, group, note, kept) {
     if (steps.length || !group.steps.length) await sender.reject(group, steps.length < group.steps.length ? steps : [], note);
     return "rejected";
   }
+  for (const step of group.steps) await step.check?.(); // A colleague may have booked the trade while the review was open.
   return sender.needsApproval ? request(sender, lists, note).then(() => "requested") : sender.submit(lists);
 }
 

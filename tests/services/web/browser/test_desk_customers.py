@@ -1,0 +1,166 @@
+"""A broker's clerks book its customers' trades on a closed network. The desk shows what is true, and what they sign."""
+
+import pytest
+
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.oversight.reports.conftest import at_noon
+from tests.services.web.browser.office import NAMED_BOND, THEM, US, Clerk, side
+from tests.services.web.browser.office import closed as closed
+from tests.services.web.browser.office import office as office
+from tests.services.web.conftest import key_file
+from tests.services.web.market import BOND, CASH
+
+pytestmark = pytest.mark.slow
+
+CUSTOMER, TAX = "broker-3", "broker-5"
+HERS, THEIR_CUSTOMERS = f"{US}/{CUSTOMER}", f"{THEM}/broker-4"
+FITS = "const rows = document.querySelector('.rows'); return rows.scrollWidth <= rows.clientWidth"
+
+
+def with_fee(step, fee):
+    name, fields = step
+    return name, fields | {"legs": [*fields["legs"], f"{fields['by']},{TAX},{CASH},{fee}"], "leg_count": 3}
+
+
+def test_accepting_their_values_keeps_her_fee_and_a_review_shows_every_difference(closed, office):
+    ledger = closed.ledger(US)
+    before, dropped = closed.ledger(TAX).holdings(TAX)[CASH], with_fee(side(US, "A-2", 9, "90"), "0.75")
+    ledger.do(dropped[0], **dropped[1]).check()
+    legs = [*dropped[1]["legs"][:2], f"{US},broker-6,{CASH},0.25"]
+    ledger.request_approval([("correct_instruction", {"instruction": "A-2", "by": US, "legs": legs, "otc": True})])
+    sides = [with_fee(side(US, "A-1", 50, "4952"), "1.50"), with_fee(side(THEM, "B-1", 50, "4925"), "2.25")]
+    with office(closed, sides) as desk:
+        ann, ben = desk.ann, desk.ben
+        ann.queue("approvals", 1)
+        shown = ann.review("reject")
+        ann.picture("desk-differences")
+        assert f"{US} → broker-6 0.25 {CASH} ! New {US} → {TAX} 0.75 {CASH} ✕ Removed" in shown
+        ann.sign()
+
+        ann.resize(800)
+        assert "Amount Ours 4,952.00 Theirs 4,925.00" in ann.queue("breaks", 1)
+        ann.picture("desk-breaks-800")
+        assert ann.run(FITS)
+        shown = ann.review("accept")
+        ann.picture("desk-accept-800")
+        assert f"4,952.00 {CASH} 4,925.00 {CASH} {US} → {TAX} 1.50 {CASH}" in shown
+        assert ann.run("return document.querySelectorAll('dialog del, dialog .content .mark').length") == 1
+        ann.sign()
+        ben.queue("approvals", 1)
+        ben.review("approve")
+        assert ben.sign() == "Executed: 1"
+        ben.queue("breaks", 0)
+
+        ben.go("?instruction=A-2")
+        assert ben.text("h1") == "A-2"
+        assert ("expires" in ben.text(".timeline"), "due" in ben.text(".timeline")) == (True, False)
+        assert "the counterparty's view" not in ben.text()
+    closed.fast_forward("10d")
+    assert float(closed.ledger(TAX).holdings(TAX)[CASH] - before) == 3.75
+
+
+def test_a_customers_trade_is_affirmed_once_in_her_account(closed, office):
+    for broker, customer in (US, CUSTOMER), (THEM, "broker-4"):
+        ledger = closed.ledger(broker)
+        ledger.do(
+            "register_account", account=broker, owner=broker, custodian="CSDC", tier="broker", kind="omnibus"
+        ).check()
+        ledger.do("open_sub_account", account=broker, customer=customer).check()
+    closed.ledger(US).transfer(US, HERS, BOND, 20).check()
+    legs = [f"{US},{THEIR_CUSTOMERS},{BOND},7", f"{THEIR_CUSTOMERS},{US},{CASH},700"]
+    closed.ledger(THEM).do("instruct", **side(THEM, "B-1", 0, 0)[1] | {"by": THEIR_CUSTOMERS, "legs": legs}).check()
+    with office(closed, []) as desk:
+        ann, ben = desk.ann, desk.ben
+
+        def book(clerk, own_reference):
+            clerk.driver.switch_to.window(clerk.tab)
+            clerk.type("dialog [name=own_reference]", own_reference)
+            clerk.type("dialog [name=account]", HERS)
+            clerk.click("[name=review]")
+            clerk.until("return document.querySelector('dialog [name=sign]')")
+            return clerk.text("dialog")
+
+        ann.go(f"?work={US}&only=affirm&lang=zh")
+        assert "待您确认" in ann.text(".rows")
+        ann.go(f"?work={US}&lang=en")
+        for clerk in ben, ann:
+            assert THEM in clerk.queue("affirm", 1)
+            clerk.review("affirm_own")
+        assert ann.run("return [...document.querySelector('[name=account]').list.options].map((x) => x.value)") == [
+            US,
+            HERS,
+        ]
+        book(ben, "A-2")
+        assert f"A-1 {HERS} → " in book(ann, "A-1")
+        assert ann.sign().startswith("Sent for approval: 1.")
+        assert "Awaits approval" in ann.queue("affirm", 1)
+        ann.picture("desk-awaits")
+        assert not ann.run("return document.querySelector('[name^=affirm]')")
+
+        ben.driver.switch_to.window(ben.tab)
+        assert "your side A-1 of this trade awaits approval" in ben.sign()
+        assert all(" 400 " in each["message"] for each in ben.driver.get_log("browser") if each["level"] == "SEVERE")
+        ben.queue("approvals", 1)
+        ben.review("approve")
+        assert ben.sign() == "Executed: 1"
+
+        ben.queue("open", 1)
+        ben.type(".toolbar [name=find]", THEM)
+        assert f"A-1 {THEM}" in ben.text(".rows")
+        assert HERS in ben.text(".rows")
+        shown = ben.review("hold")
+        ben.picture("desk-hold")
+        assert (shown.count("Hold A-1"), shown.count(f"7 {NAMED_BOND}")) == (1, 1)
+        ben.click("dialog [name=close]")
+
+        ben.go(f"?search={HERS}")
+        ben.until("return location.search.startsWith('?member=')")
+        ben.sees(HERS)
+        ben.resize(800)
+        ben.go(f"?member={US}")
+        ben.sees("Customers' holdings")
+        assert f"{CUSTOMER} {HERS} Government bond {BOND} 20" in ben.text()
+        ben.picture("desk-customers-800")
+
+
+def test_the_task_of_a_posted_draft_leads_to_its_signature(closed, office):
+    ledger = closed.ledger(THEM)
+    draft = ledger.draft("trade", seller=THEM, buyer=US, security=BOND, quantity=3, price=f"301.25 {CASH}")
+    posted = ledger.post(draft, by=THEM)
+    with office(closed, []) as desk:
+        ann, ben = desk.ann, desk.ben
+        stranger = Clerk(ann.driver, ann.address).sign_in(key_file(closed, CUSTOMER))
+        stranger.go(f"?posted_draft={posted.id.hex()}")
+        assert "this may be the wrong key" in stranger.text()
+        assert all(" 404 " in each["message"] for each in ann.driver.get_log("browser") if each["level"] == "SEVERE")
+
+        ann.driver.switch_to.window(ann.tab)
+        ann.go(f"?member={US}")
+        ann.click("a[href^='?posted_draft']")
+        ann.sees("Waiting for signatures")
+        assert f"{US} → {THEM} 301.25 {CASH}" in ann.text()
+        ann.picture("desk-posted-draft")
+        ann.click("[name=sign_draft]")
+        assert ann.sign().startswith("Sent for approval: 1.")
+        ben.queue("approvals", 1)
+        ben.review("approve")
+        assert ben.sign() == "Executed: 1"
+        ben.go(f"?posted_draft={posted.id.hex()}")
+        assert "Executed" in ben.text(".heading")
+
+
+def test_a_fail_shows_its_cost_before_the_cut_off(closed, office):
+    today, market = str(at_noon(closed)), closed.ledger().market
+    hours = {"opening_minute": "00:00", "settlement_minute": "13:00", "cut_off_minute": "23:00"}
+    market.set_calendar(by="CSDC", name="X", utc_offset="+00:00", weekend="", late="move", **hours).check()
+    market.set_fail_rules(by="CSDC", calendar="X", money=CASH, publishers="CSDC", greatest_age=9).check()
+    market.publish_value(by="CSDC", name=BOND, day=today, value="100").check()
+    terms = {"trade_day": today, "settle_day": today, "calendar": "X"}
+    sides = [("instruct", side(by, own, 2_000_000, "9")[1] | terms) for by, own in ((US, "A-1"), (THEM, "B-1"))]
+    assert all(each.check() for each in closed.ledger().each_of(sides))
+    closed.advance("2h")
+    with office(closed, []) as desk:
+        desk.ben.go(f"?member={US}")
+        desk.ben.sees("estimated at the latest price")
+        desk.ben.picture("desk-penalty")
+        assert f"≈ 10,000.00 {CASH}" in desk.ben.text()
