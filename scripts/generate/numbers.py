@@ -84,7 +84,7 @@ from p2pledger.market.features.settlement.search.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.search.terms import MAX_COUNTERPARTS, MAX_NEIGHBOURS
 from p2pledger.market.features.settlement.timing.settings import FailRulesRow
 from p2pledger.market.features.settlement.trade.parts import PartialConsent, PieceOf, Pieces
-from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, KeyedInstruction
+from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, MAX_PASSED, KeyedInstruction
 from p2pledger.market.holdings.backlog import Backlog
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.flags import AccountFlag, AssetFlag
@@ -139,6 +139,7 @@ def header() -> str:
         "MAX_COUNTERPARTS": MAX_COUNTERPARTS,
         "MAX_SIMILAR": MAX_SIMILAR,
         "MAX_CANDIDATES": MAX_CANDIDATES,
+        "MAX_PASSED": MAX_PASSED,
         "MAX_NEIGHBOURS": MAX_NEIGHBOURS,
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,

@@ -33,6 +33,7 @@ from p2pledger.market.contracts.decimals import ONE, number_of
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.observed import Observed, UnnamedValue
 from p2pledger.market.rule import require_asset
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -99,6 +100,8 @@ class CutOff:
     """The publishers and fresh values that were read, in order, for audit trails."""
     shows_corrections: bool = False
     """Whether a value that was published in time is read with its later corrections."""
+    rules_version: int = 0
+    """The rules of the fixing. A reader that gives none gets no value from a series with too many hidden days."""
 
     def apply(self, row: PublishedValue) -> PublishedValue | None:
         """Return a row as it was before the cut-off; None if it had not been published."""
@@ -191,14 +194,21 @@ class Published(Observed):
     pricing_days: PricingDays | None = None
     """With these, the value of the last business day is recent on a closed day, whatever ``greatest_age`` says."""
 
-    def fix[T](self, compute: Callable[[Published], T], due_ms: int, now_ms: int, retry_ms: Callable[[int], int]) -> T:
+    def fix[T](
+        self,
+        compute: Callable[[Published], T],
+        due_ms: int,
+        now_ms: int,
+        retry_ms: Callable[[int], int],
+        rules_version: int,
+    ) -> T:
         """Return the result that ``compute`` would have given to a punctual task, first due at ``due_ms``.
 
         If it raised InvalidInput then, that task would have retried. ``retry_ms`` gives the time of its first attempt
         after a publication. Raise the error if no attempt up to ``now_ms`` succeeds.
         """
         for _ in range(_MAX_ATTEMPTS):
-            cut_off = CutOff(max(1, due_ms))
+            cut_off = CutOff(max(1, due_ms), rules_version=rules_version)
             try:
                 return compute(replace(self, cut_off=cut_off))
             except InvalidInput:
@@ -320,19 +330,25 @@ class Published(Observed):
         return 0 <= day < first_kept_day(self._books, series_of(publisher, name))
 
     def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
-        """Return one publisher's newest row up to a day and before the cut-off; None if none is recent."""
+        """Return one publisher's newest row up to a day and before the cut-off; None if none is recent.
+
+        Raise InvalidInput ``not_observed`` if a fixing would have to skip too many days. This publisher may have had a
+        value, so the next one must not answer.
+        """
         series, last_day = series_of(publisher, name), day
         max_age = max(self.greatest_age, self._days_without_values(publisher, name, day))
         for _ in range(_MAX_SKIPPED_DAYS + 1):
             row = newest_value(self._books, series, last_day)
             if row is None or row.day + max_age < day:
-                break
+                return None
             if self.cut_off is None:
                 return row
             if (visible := self.cut_off.apply(row)) is not None:
                 self.cut_off.seen[publisher, visible] = None
                 return visible
             last_day = row.day - 1
+        if self.cut_off is not None and Gate.BOUNDS_DECIDE_NOTHING.applies(self.cut_off.rules_version):
+            raise not_observed(name, day, "a fixing")
         return None
 
     def _days_without_values(self, publisher: bytes, name: str, day: int) -> int:

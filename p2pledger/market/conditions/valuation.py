@@ -235,7 +235,8 @@ def _price_of_right(
         lapses = (at_ms for at_ms, each in timed_changes(books, terms.asset, 0) if each.terms == terms)
         due_ms = next(lapses, 0) or require_action(books, exercise.id).record_ms
     try:
-        return Published(books=books, greatest_age=_LAPSE_PRICE_DAYS).fix(value, due_ms, U64_MAX, lambda _: U64_MAX)
+        published = Published(books=books, greatest_age=_LAPSE_PRICE_DAYS)
+        return published.fix(value, due_ms, U64_MAX, lambda _: U64_MAX, block.rules_version)
     except InvalidInput:
         return None
 

@@ -330,7 +330,7 @@ static int may_equal_earlier_trade(const struct p2l_state *state, const struct p
         inferred[i].is_charge = 0;
     }
     return !p2l_charges_infer(state, inferred, kinds, count, venue) || !p2l_terms_key_make(&terms, key, state, row, inferred, count) ||
-           p2l_terms_key_lists_any(&terms, state, class) || (other_class != class && p2l_terms_key_lists_any(&terms, state, other_class));
+           p2l_terms_key_may_reach(&terms, state, class) || (other_class != class && p2l_terms_key_may_reach(&terms, state, other_class));
 }
 
 /* Whether a side has the terms of a venue's trade or an allocation that its firm has not booked, or that is unknown. */
@@ -381,7 +381,7 @@ static int list_venue_trade(struct p2l_dealings *dealings, const struct p2l_inst
         return 1;
     if (p2l_trade_key_is_being_rekeyed(&key, state) || !p2l_terms_key_make(&terms, &key, state, row, legs, count))
         return 0;
-    return !p2l_terms_key_concerns_report(&terms, state, links_exactly(dealings)) &&
+    return !p2l_terms_key_concerns_report(&terms, state, dealings->rules_version) &&
            !may_equal_earlier_trade(state, &key, row, legs, kinds, count, P2L_UNREPORTED, P2L_UNREPORTED) &&
            p2l_terms_key_list(&terms, &key, journal, P2L_BOTH_FIRMS, row->id);
 }

@@ -163,8 +163,9 @@ int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *
     return 1;
 }
 
-/* The length of with_equal_terms for one class, up to `most`. */
-static int count_within_reach(const struct p2l_terms_key *terms, const struct p2l_state *state, int class, int most)
+/* The length of with_equal_terms for one class, up to `most`. With `passes`, it is that of within_reach, where a search
+ * that is cut short counts as `most`. */
+static int count_within_reach(const struct p2l_terms_key *terms, const struct p2l_state *state, int class, int most, int passes)
 {
     const int has_lowest = terms->cash > terms->tolerance;
     uint8_t after[sizeof terms->row_key];
@@ -176,33 +177,40 @@ static int count_within_reach(const struct p2l_terms_key *terms, const struct p2
     after[AT_CLASS] = (uint8_t)class;
     p2l_store64(after + AT_HIGHEST, terms->cash - terms->tolerance - 1);
     p2l_cursor_open(&cursor, state, SHARED, after, AT_HIGHEST, has_lowest ? after : nullptr);
-    for (int i = 0; i < MAX_CANDIDATES && count < most && p2l_cursor_next(&cursor, &found, &row); i++) {
+    for (int i = 0; (passes || i < MAX_CANDIDATES) && count < most && p2l_cursor_next(&cursor, &found, &row); i++) {
         if (p2l_load64(found.data + AT_LOWEST) <= p2l_saturating_add(terms->cash, terms->tolerance))
             count++;
         else if (class <= P2L_BOTH_FIRMS || most == MAX_CANDIDATES) /* The rest is further away, or too few. */
             break;
+        else if (i - count == MAX_PASSED)
+            return most;
     }
     return count;
 }
 
 int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
 {
-    return count_within_reach(terms, state, class, 1);
+    return count_within_reach(terms, state, class, 1, 0);
+}
+
+int p2l_terms_key_may_reach(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
+{
+    return count_within_reach(terms, state, class, 1, 1);
 }
 
 int p2l_terms_key_is_full(const struct p2l_terms_key *terms, const struct p2l_state *state, int class)
 {
-    return count_within_reach(terms, state, class, MAX_CANDIDATES) == MAX_CANDIDATES;
+    return count_within_reach(terms, state, class, MAX_CANDIDATES, 0) == MAX_CANDIDATES;
 }
 
-int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, int has_overflow)
+int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, uint64_t rules_version)
 {
     uint8_t overflow[AT_SUBJECT + 8], after[sizeof terms->row_key];
     struct p2l_cursor cursor;
     struct p2l_span found, row;
     memcpy(overflow, terms->row_key, AT_SUBJECT);
     memcpy(overflow + AT_SUBJECT, terms->row_key + AT_SUBJECT + 8, 8);
-    if (has_overflow && p2l_has_prefix(state, SHARED, overflow, sizeof overflow))
+    if (rules_version >= GATE_EXACT_LINKS && p2l_has_prefix(state, SHARED, overflow, sizeof overflow))
         return 1;
     /* Usually all three classes are empty, which one seek shows. */
     memset(after, 0xff, sizeof after);
@@ -212,7 +220,7 @@ int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struc
     if (!p2l_cursor_next(&cursor, &found, &row))
         return 0;
     for (int class = found.data[AT_CLASS]; class <= P2L_UNREPORTED; class++)
-        if (p2l_terms_key_lists_any(terms, state, class))
+        if (count_within_reach(terms, state, class, 1, rules_version >= GATE_BOUNDS_DECIDE_NOTHING))
             return 1;
     return 0;
 }

@@ -36,10 +36,13 @@ int p2l_terms_key_make(struct p2l_terms_key *terms, const struct p2l_trade_key *
                        const struct p2l_instruction *row, const struct p2l_leg *legs, int count);
 /* Whether with_equal_terms finds anything in one class. */
 int p2l_terms_key_lists_any(const struct p2l_terms_key *terms, const struct p2l_state *state, int class);
+/* Whether within_reach finds anything in one class, or is cut short, under rules version 10. For a class without
+ * tolerances, it equals p2l_terms_key_lists_any. */
+int p2l_terms_key_may_reach(const struct p2l_terms_key *terms, const struct p2l_state *state, int class);
 /* Whether a side finds its class full, and so belongs in the overflow (list_side_by_terms). */
 int p2l_terms_key_is_full(const struct p2l_terms_key *terms, const struct p2l_state *state, int class);
 /* Whether a report finds a side or a firms' trade by its terms, or any account's overflow has a side. */
-int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, int has_overflow);
+int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, uint64_t rules_version);
 int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *key, struct p2l_journal *journal, int class,
                        const uint8_t id[32]);
 /* is_being_rekeyed in placing.py. */

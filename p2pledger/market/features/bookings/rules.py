@@ -132,7 +132,7 @@ def _require_no_side(
     if not is_separate:
         _require_no_counterpart(books, deal, firm, other, deal.tolerance)
         if block.has(Gate.PLACE_OF_TRADE):
-            _require_no_side_beside_venue(books, trade, other, deal.tolerance)
+            _require_no_side_beside_venue(books, block, trade, other, deal.tolerance)
 
 
 def _sides_with_reference(
@@ -166,13 +166,18 @@ def _require_no_counterpart(books: Books, deal: Deal, firm: bytes, other: bytes,
             raise Refused(Reason.ALREADY_BOOKED, f"side {side.hex()[:16]} waits for the other side")
 
 
-def _require_no_side_beside_venue(books: Books, trade: Instruct, other: bytes, tolerance: int) -> None:
+def _require_no_side_beside_venue(
+    books: Books, block: BlockContext, trade: Instruct, other: bytes, tolerance: int
+) -> None:
     """Refuse a trade if ``other`` has an equal side that waits for a venue's report or is in doubt."""
     legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in trade.legs if books.asset(leg.asset)]
     if key := key_of_legs(books, legs, trade.trade_day, ""):
         terms = figures_of(books, key, trade.settle_day, legs, tolerance)
-        for side in waiting_sides(books, key, terms, legs, key.bit_of(books, other))[:1]:
+        waiting = waiting_sides(books, block, key, terms, legs, key.bit_of(books, other))
+        for side in waiting.found[:1]:
             raise Refused(Reason.ALREADY_BOOKED, f"side {side.hex()[:16]} has these terms")
+        if waiting.unread:
+            raise Refused(Reason.NOT_PERMITTED, "too many sides to compare: post it as separate")
 
 
 def _with_equal_cash(books: Books, deal: Deal, firm: bytes) -> Iterator[UnpairedBooking]:

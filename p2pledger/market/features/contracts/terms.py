@@ -237,7 +237,9 @@ def fix_next[T](
     def retry_ms(published_ms: int) -> int:
         return published_ms + RETRY_MS - (published_ms - due_ms) % RETRY_MS
 
-    return published.fix(lambda fixed: step(contract.observing(fixed), state), due_ms, block.time_ms, retry_ms)
+    return published.fix(
+        lambda fixed: step(contract.observing(fixed), state), due_ms, block.time_ms, retry_ms, block.rules_version
+    )
 
 
 def needs_of_terms(

@@ -125,7 +125,8 @@ def announce_reorganisation(
     record_ms = calendar.time_ms(terms.record_day + 1, 0)
     _require(record_ms > block.time_ms, "the record date has ended")
     if terms.kind is ReorganisationKind.EXERCISE and block.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-        _require(not resumes_after(books, record_ms), "trades that an outage delayed settle after this deadline")
+        is_too_early = resumes_after(books, block, record_ms)
+        _require(not is_too_early, "trades that an outage delayed settle after this deadline")
     if terms.kind is ReorganisationKind.TENDER:
         holders.validate(books, block, asset, holder_of(books, terms.by), terms.units or 1)
     for each in securities_of(books, terms):

@@ -145,6 +145,7 @@ class Prices:
         self._valuation = partial(Valuation, books, rules_version=rules_version, needs_currency=market.needs_currency)
         self._day = require_calendar(books, market.name).day_of(time_ms)
         self._published = Published(books=books, publishers=market.publishers, greatest_age=market.greatest_age)
+        self._rules_version = rules_version
         self._newest: dict[bytes, DatedPrice | None] = {}
         self.counts_income = Gate.CLOSE_OUT_VALUES.applies(rules_version)
 
@@ -165,7 +166,7 @@ class Prices:
         If there was none, return the current one, or None.
         """
         try:
-            return self._published.fix(price, self._time_ms + 1, U64_MAX, lambda _: U64_MAX)
+            return self._published.fix(price, self._time_ms + 1, U64_MAX, lambda _: U64_MAX, self._rules_version)
         except InvalidInput:
             return None
 

@@ -115,7 +115,7 @@ class CloseOutReposRule:
         for each in repos:
             end_day = min(each.end_day or prices.day, prices.day)
             put_repo(books, block, replace(each, status=RepoStatus.CLOSED_OUT, end_day=end_day))
-        for debt in debts_under(books, identifier):
+        for debt in debts_under(books, identifier, block.rules_version):
             if prices.rate_of_debt(debt.money):
                 put_debt(books, debt, 0)
         queued_ms = require_agreement(books, identifier).next_ms
@@ -144,7 +144,8 @@ class _Balance:
 def _is_in_default(
     books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow], account: bytes
 ) -> bool:
-    delays = [each.delay for each in repos] + [each.delay for each in debts_under(books, row.terms.id)]
+    debts = debts_under(books, row.terms.id, block.rules_version)
+    delays = [each.delay for each in repos] + [each.delay for each in debts]
     if any(delay.is_default_of(account) for delay in delays):
         return True
     if not row.call.is_default_of(account):

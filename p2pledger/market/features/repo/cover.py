@@ -6,6 +6,7 @@ Margin and close-out use the same sum: margin at published prices less haircuts,
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from fractions import Fraction
 from functools import cached_property
 
@@ -15,6 +16,7 @@ from p2pledger.market.conditions.published import Published
 from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import DatedPrice, Valuation
 from p2pledger.market.features.repo.rows import (
+    MAX_DEBTS,
     AgreementRow,
     RepoRow,
     debts_under,
@@ -161,9 +163,19 @@ def pledges_of(books: Books, terms: AgreeRepoTerms, repos: Sequence[RepoRow]) ->
     ]
 
 
+class TooManyDebts(Refused):
+    """The refusal to value an agreement, because its net debt would lack some of its debts."""
+
+    def __init__(self) -> None:
+        super().__init__(Reason.BAD_REPO, f"more than {MAX_DEBTS} debts are unpaid under the agreement")
+
+
 def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     """Return (debtor, amount) after setting off cash, interest, equivalent securities and debts."""
     terms, net = prices.terms, 0
+    debts = debts_under(prices.books, terms.id, prices.block.rules_version)
+    if len(debts) > MAX_DEBTS:
+        raise TooManyDebts
     for row in repos:
         if row.is_running:
             securities = row.collateral.items() if row.passes_title else ()
@@ -171,7 +183,7 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
                 prices.value(*each, is_owed=True) for each in securities
             )
             net += owed if row.seller == terms.by else -owed
-    for debt in debts_under(prices.books, terms.id):
+    for debt in debts:
         if rate := prices.rate_of_debt(debt.money):
             net += int(debt.total * rate) * (1 if debt.payer == terms.by else -1)
     amount = abs(net) if prices.block.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
@@ -189,7 +201,9 @@ def shortfall(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
 
 def margin_needed(prices: Prices, row: AgreementRow, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
     """Return the debtor and its shortfall or, if that cannot be computed, the sum of its open calls."""
-    debtor, missing = shortfall(prices, repos)
-    if not prices.is_incomplete:
-        return debtor, missing
+    debtor = prices.terms.by
+    with suppress(TooManyDebts):
+        debtor, missing = shortfall(prices, repos)
+        if not prices.is_incomplete:
+            return debtor, missing
     return (row.call.short[0], row.total) if row.called else (debtor, 0)

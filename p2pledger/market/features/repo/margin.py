@@ -68,7 +68,7 @@ def value_agreement(update: UpdateCalls, books: Books, block: BlockContext, refe
     if row.untold and block.has(Gate.MARGIN_CALLS):  # A price is awaited hourly, also after a default.
         times.append(retry_ms(calendar, block, ON_TIME))
     put_agreement(books, row, min((each for each in times if each > block.time_ms), default=block.time_ms + RETRY_MS))
-    return _COST + len(repos) + len(actions) + len(debts_under(books, reference))
+    return _COST + len(repos) + len(actions) + len(debts_under(books, reference, block.rules_version))
 
 
 def update_calls(books: Books, block: BlockContext, row: AgreementRow, repos: Sequence[RepoRow]) -> AgreementRow:

@@ -25,7 +25,7 @@ from p2pledger.market.rule import (
     BlockContext,
     Refused,
 )
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -41,6 +41,8 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import SchemaRecord, since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
+MAX_DEBTS: Final = 2_048
+"""The limit on the debts that a valuation nets: eight unpaid incomes for each open repo."""
 MAX_OPEN: Final = 256
 """The limit on open repos under one agreement. A valuation and a close-out read all of them at once."""
 _MIN_OPEN_TO_WAIT: Final = 16
@@ -385,9 +387,13 @@ def repos_under(books: Books, agreement: bytes) -> list[RepoRow]:
     return [require_repo(books, key[33:65]) for key, _ in books.rows(RepoUnder, RepoUnder.prefix(agreement))]
 
 
-def debts_under(books: Books, agreement: bytes) -> list[DebtRow]:
-    """Return an agreement's first ``MAX_OPEN`` debts. Further ones are still collected, but not netted."""
-    found = islice(books.rows(DebtRow, DebtRow.prefix(agreement[:16])), MAX_OPEN)
+def debts_under(books: Books, agreement: bytes, rules_version: int = NEWEST_RULES) -> list[DebtRow]:
+    """Return an agreement's debts. One beyond ``MAX_DEBTS`` shows that the list is incomplete.
+
+    Up to rules version 9 it has only the first ``MAX_OPEN``. Further ones are still collected, but not netted.
+    """
+    limit = MAX_DEBTS + 1 if Gate.BOUNDS_DECIDE_NOTHING.applies(rules_version) else MAX_OPEN
+    found = islice(books.rows(DebtRow, DebtRow.prefix(agreement[:16])), limit)
     return [row for _, row in found if row.agreement == agreement]
 
 

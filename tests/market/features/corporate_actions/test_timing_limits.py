@@ -9,10 +9,12 @@ import pytest
 
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
+from p2pledger.market.features.settlement.timing import outages
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, FundAction, WithdrawAction
+from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
@@ -33,8 +35,8 @@ from tests.market.features.corporate_actions.reorganising import (
 )
 from tests.market.features.corporate_actions.servicing import AT_PAR, ISSUER, announced, coupon, fund, market, row_of
 from tests.market.features.settlement.schedule import scheduled
-from tests.market.market_world import BOND, CASH, HOUR_MS, SHARE, founded
-from tests.market.trading import MINUTE_MS, TODAY, at
+from tests.market.market_world import BOND, CASH, HOUR_MS, SHARE, account, founded
+from tests.market.trading import MINUTE_MS, TODAY, at, calendar
 
 RECORD_MS = at(TODAY + 1)
 """The end of today."""
@@ -402,3 +404,19 @@ def test_an_issuers_own_bonds_are_cancelled_without_funding(own, funding, status
     fund(world, action := announced(world, **AT_PAR), funding)
     run_to(world, at(TODAY + 1, 1))
     assert (row_of(world, action).status.name.lower(), world.free("issuer", BOND)) == (status, 0)
+
+
+@pytest.mark.parametrize(
+    ("rules_version", "calendars", "days", "expected"),
+    [(10, 2, 13, "ok"), (10, 3, 13, "bad_action"), (10, 3, 14, "ok"), (9, 3, 13, "ok")],
+)
+def test_rights_get_two_weeks_if_not_all_outages_are_read(rules_version, calendars, days, expected, monkeypatch):
+    """Each calendar has lost the days up to Thursday. On Friday at 9:00, the rights get so many further days."""
+    monkeypatch.setattr(outages, "_MAX_CALENDARS", 2)
+    world, names = with_outturns(founded(rules_version=rules_version)), [f"M{number}" for number in range(calendars)]
+    world.do([calendar(name) for name in names], "operator")
+    world.do([SetFailRules(account("operator"), name, CASH, (ISSUER,)) for name in names], "operator")
+    world.wait_until(at(TODAY + 4, 9))
+    assert len(list(world.books.rows(outages.Outages))) == calendars
+    terms = replace(EXERCISE, record_day=TODAY + 4 + days)
+    assert world.judged(terms, "issuer", "csdc")[0] == expected

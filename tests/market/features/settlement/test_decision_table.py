@@ -481,9 +481,11 @@ def test_a_linked_report_adds_only_the_part_of_a_charge_that_the_trade_lacks(sta
     assert outcome(world) == (7, paid, 0)
 
 
-@pytest.mark.parametrize(("sides", "expected"), [(63, "matched"), (64, "rejected")])
-def test_a_report_is_rejected_among_64_sides_with_its_key(sides, expected):
-    world = with_venue()
+@pytest.mark.parametrize(
+    ("rules_version", "sides", "expected"), [(9, 63, "matched"), (9, 64, "rejected"), (10, 64, "matched")]
+)
+def test_only_version_9_rejects_a_report_among_64_sides_with_its_key(rules_version, sides, expected):
+    world = with_venue(rules_version=rules_version)
     world.do([sale(f"S{number}", reference="T", quantity=8) for number in range(sides)], "alice")
     send(world, report := venue_trade())
     assert relation(world, report) == expected

@@ -2,6 +2,7 @@
 
 import pytest
 
+from p2pledger.market.features.settlement.queue import pauses
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import CommitUnits, ReserveUnits
@@ -375,6 +376,59 @@ def test_a_worse_rank_takes_no_units_that_a_paused_trade_needs(arriving, is_urge
     world.do(operations, "dave", "carol", "issuer", at_ms=world.now_ms + 1)
     assert settled(world, made.id, until_ms=TEN_MS + 999) == [expected]
     assert (settled(world, made.id), world.free("dave", BOND)) == ([expected], 0)
+
+
+@pytest.mark.parametrize(
+    ("rules_version", "page", "rank", "waits"),
+    [
+        pytest.param(10, 3, "second", True, id="all pauses fit a page"),
+        pytest.param(10, 2, "second", True, id="the better rank is beyond the page"),
+        pytest.param(9, 2, "second", False, id="version 9"),
+        pytest.param(10, 2, "first", False, id="the best rank"),
+    ],
+)
+def test_a_paused_trade_keeps_its_rank_among_many_pauses(rules_version, page, rank, waits, monkeypatch):
+    """Three trades are paused. The one that is read last has high priority, and is older than the new trade."""
+    world, trades = with_pauses(3, rules_version, monkeypatch)
+    monkeypatch.setattr(pauses, "PAGE_ROWS", page)
+    made = instruct("dave", dvp("dave", "carol", 1), "carol", calendar="TARGET")
+    priorities = [SetPriority(each, DAVE, True) for each in (made.id, *[max(trades)] * (rank == "second"))]
+    operations = [made, affirm(made, "carol"), *priorities, Issue(BOND, DAVE, 1)]
+    world.do(operations, "dave", "carol", "issuer", at_ms=world.now_ms + 1)
+    assert settled(world, made.id, until_ms=world.now_ms + 500) == [not waits]
+
+
+@pytest.mark.parametrize(("older", "waits"), [(2, False), (3, True)])
+def test_a_trade_waits_and_keeps_its_rank_if_it_can_read_neither_all_pauses_nor_all_better_ranks(
+    older, waits, monkeypatch
+):
+    """The better ranks are not paused, and lack units."""
+    world, _ = with_pauses(3, 10, monkeypatch)
+    monkeypatch.setattr(pauses, "PAGE_ROWS", 2)
+    monkeypatch.setattr(pauses, "MAX_AHEAD", 2)
+    large = [trade(world, "dave", "carol", 500) for _ in range(older)]
+    world.do([SetPriority(each, DAVE, True) for each in large], "dave", at_ms=world.now_ms + 1)
+    made = instruct("dave", dvp("dave", "carol", 1), "carol", calendar="TARGET")
+    operations = [made, affirm(made, "carol"), SetPriority(made.id, DAVE, True), Issue(BOND, DAVE, 1)]
+    world.do(operations, "dave", "carol", "issuer", at_ms=world.now_ms + 1)
+    assert settled(world, made.id, until_ms=world.now_ms + 500) == [not waits]
+    assert settled(world, made.id, until_ms=CUT_OFF_MS + 1) == [True]
+
+
+def with_pauses(count, rules_version, monkeypatch):
+    """Dave has delivered one bond of each of so many trades with Bob. Each then pauses for a minute."""
+    monkeypatch.setattr(pauses, "UNPACED_PARTS", 1)
+    monkeypatch.setattr(pauses, "PAUSE_STEP_MS", 60_000)
+    world, trades = opened(rules_version=rules_version), []
+    run(world, CUT_OFF_MS - 150_000)
+    allow_parts(world, "dave", "bob")
+    for _ in range(count):
+        trades.append(trade(world, "dave", "bob", 100))
+        world.do([SetPriority(trades[-1], DAVE, True), Issue(BOND, DAVE, 1)], "dave", "issuer", at_ms=world.now_ms + 1)
+        run(world, world.now_ms + 100)
+        world.do(SetPriority(trades[-1], DAVE, False), "dave", at_ms=world.now_ms + 1)
+    assert world.free("bob", BOND) == 1_000 + count
+    return world, trades
 
 
 def test_a_pause_ends_at_the_cut_off():

@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides
 from p2pledger.market.features.settlement.rows import Matched, Processing, legs_of, participants_of
+from p2pledger.market.features.settlement.search import repeats
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SetPriority, SettlePart
@@ -89,6 +90,28 @@ def test_a_side_under_another_salt_is_a_repeat_only_with_equal_terms(first, seco
     world.do(first, "alice")
     title, _, rule = world.judged(second, "alice")
     assert (title, rule) == (expected, "" if expected == "ok" else f"it repeats instruction {first.id.hex()[:16]}")
+
+
+@pytest.mark.parametrize(
+    ("rules_version", "count", "price", "expected"),
+    [
+        (9, 8, 700, "identifier_used"),
+        (9, 9, 700, "ok"),
+        (10, 9, 700, "identifier_used"),
+        (10, 12, 700, "identifier_used"),
+        (10, 12, 699, "ok"),
+        (10, 13, 700, "not_permitted"),
+    ],
+)
+def test_a_repeat_is_never_missed_among_sides_with_its_own_reference(
+    rules_version, count, price, expected, monkeypatch
+):
+    """The side that costs 700 is read last."""
+    monkeypatch.setattr(repeats, "MAX_SAME_REFERENCE", 12)
+    world = founded(rules_version=rules_version)
+    *others, last = sorted((resalted(sale()) for _ in range(count)), key=lambda each: each.id)
+    world.do([last, *(replace(sale(price=701), salt=each.salt) for each in others)], "alice")
+    assert verdict(world, sale(price=price), "alice") == expected
 
 
 @pytest.mark.parametrize(

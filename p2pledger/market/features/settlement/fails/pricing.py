@@ -99,4 +99,5 @@ def _fix_price(books: Books, block: BlockContext, calendar: CalendarRow, penalty
         )
         return valuation.price(penalty.asset), any(row.superseded for _, row in fixed.cut_off.seen)
 
-    return reported.fix(price, calendar.cut_off_ms(penalty.day) + 1, block.time_ms, partial(after_cut_off_ms, calendar))
+    due_ms = calendar.cut_off_ms(penalty.day) + 1
+    return reported.fix(price, due_ms, block.time_ms, partial(after_cut_off_ms, calendar), block.rules_version)

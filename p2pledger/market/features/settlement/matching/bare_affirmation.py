@@ -14,10 +14,11 @@ from p2pledger.market.features.settlement.lifecycle.agreement import match_instr
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import carry
 from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting
-from p2pledger.market.features.settlement.matching.linking import sides_with
+from p2pledger.market.features.settlement.matching.linking import sides_with, unread_side
 from p2pledger.market.features.settlement.matching.near_matches import differing_fields, find_own_side, record_affirmed
 from p2pledger.market.features.settlement.matching.searches import pair_waiting, require_no_doubt
 from p2pledger.market.features.settlement.rows import (
+    TOO_MANY_SIDES,
     InstructionRow,
     IsoReason,
     Processing,
@@ -95,6 +96,8 @@ def require_unbooked(
     others = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
     if trade := booked_trade(books, key, side.counterparty, others):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
+    if unread_side(others):
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, TOO_MANY_SIDES)
 
 
 def booked_trade(books: Books, key: TradeKey, account: bytes, sides: Iterable[bytes]) -> bytes:

@@ -54,6 +54,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     BOTH_FIRMS,
     MAX_CANDIDATES,
     UNREPORTED,
+    Candidates,
     KeyedInstruction,
     TermsKey,
     TradeKey,
@@ -68,6 +69,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     unbooked_by_terms,
     waiting_sides,
     with_equal_terms,
+    within_reach,
 )
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -297,8 +299,11 @@ def decide_report(
     ``sides`` are the sides that name the report. Their trades are compared first, and then those that only equal it.
     """
     equal: dict[bytes, KeyedInstruction] = {}
+    unread = _NO_TRADE
     for terms in sought_terms(books, key, report.row, report.legs):
-        equal.update(with_equal_terms(books, terms, UNREPORTED, limit=_limit_of_doubts(block)))
+        found, end = within_reach(books, block, terms, UNREPORTED, _limit_of_doubts(block))
+        equal.update(found)
+        unread = unread or end
     waiting_firms = 0  # The bits of the firms that have an unmatched side for this report.
     doubted = _NO_TRADE
     for side in sides:
@@ -323,7 +328,7 @@ def decide_report(
         block.effort.note(SlowPath.LISTED_TRADE)
     # If both firms still wait for this report, an equal trade of theirs is another one.
     if not doubted and waiting_firms != BOTH_FIRMS:
-        doubted = _held_back_by(books, report) or _first_without_held_report(books, equal)
+        doubted = _held_back_by(books, report) or _first_without_held_report(books, equal) or unread
     if doubted:
         return Decision(Answer.CONFLICT, doubted, is_in_doubt=True)
     return Decision(Answer.NEW)
@@ -355,17 +360,24 @@ def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
     return TradeId(b"" if has_ended else report.row.conflict)
 
 
-def sides_awaiting(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> list[bytes]:
-    """Return the sides without a reference that wait for this trade's venue, terms and accounts, the nearest first."""
+def sides_awaiting(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> Candidates:
+    """Return the sides without a reference that wait for this trade's venue, terms and accounts, the nearest first.
+
+    The search counts as cut short only for a firm of which it has found no such side.
+    """
     legs, venue = first_legs(books, report), report.row.place_of_trade
-    terms, found = terms_key(books, key, report.row, legs), []
+    terms, unread = terms_key(books, key, report.row, legs), _NO_TRADE
+    found: list[tuple[int, bytes]] = []
     for bit in (1, 2):
         own = trading_accounts(books, key, legs, bit)
-        for identifier in waiting_sides(books, key, terms, legs, bit):
+        waiting, earlier_count = waiting_sides(books, block, key, terms, legs, bit), len(found)
+        for identifier in waiting.found:
             add_search_work(block, SEARCH_STEP_WORK)
             if block.has(Gate.EXACT_LINKS) and own != trading_accounts(books, key, legs_of(books, identifier), bit):
                 continue
             side = load_trade(books, identifier)
             if side and side.row.venue and venue and firm_of(books, side.row.venue) == firm_of(books, venue):
                 found.append((abs(terms_key(books, key, side.row, side.legs).cash - terms.cash), identifier))
-    return [identifier for _, identifier in sorted(found)]
+        if len(found) == earlier_count:
+            unread = unread or waiting.unread
+    return Candidates([identifier for _, identifier in sorted(found)], unread)

@@ -5,6 +5,10 @@ A linked side follows its trade as the second half of a pair does, and settles n
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from itertools import islice
+from typing import Final
+
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.fails.late_matching import note_agreement
@@ -44,6 +48,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_side,
     list_trade,
     listed,
+    scan_by_reference,
     subject_of,
     terms_key,
     unbooked_firms,
@@ -57,14 +62,26 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
+MAX_SIDES: Final = 512
+"""The limit on the sides with one trade key that are compared. One transaction has room for that work."""
+
 
 def sides_with(books: Books, block: BlockContext, key: TradeKey, *classes: int, besides: bytes = b"") -> list[bytes]:
-    """Return the first sides with a trade key. Some may have retired."""
+    """Return the first sides with a trade key. Some may have retired. ``unread_side`` tells whether there are more."""
     list_earlier_trades(books, block, key)
-    sides = [side for side, _ in listed(books, key, *classes) if side != besides]
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING):
+        others = (side for side, _ in scan_by_reference(books, key, *classes) if side != besides)
+        sides = list(islice(others, MAX_SIDES + 1))
+    else:
+        sides = [side for side, _ in listed(books, key, *classes) if side != besides]
     if sides:
         add_search_work(block, len(sides) * SEARCH_STEP_WORK)
     return sides
+
+
+def unread_side(sides: Sequence[bytes]) -> TradeId:
+    """Return the side at which ``sides_with`` was cut short; empty if it has read them all."""
+    return TradeId(sides[MAX_SIDES] if len(sides) > MAX_SIDES else b"")
 
 
 def link_side(

@@ -137,7 +137,7 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
     if subject := subject_of(books, identifier, row):
         listing = find_listing(books, subject, identifier)
         list_by_terms(books, subject, identifier, row, listing[1].legs if listing else ())
-        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
+        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
     if key and only_lists:
         for side in sides_with(books, block, key, SIDE):  # They may name only the firm.
@@ -159,7 +159,7 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
     if is_live(books, identifier, row):
         _list_bookings(books, block, identifier, row)
     if move_to_present_terms(books, block, identifier, row) and (subject := subject_of(books, identifier, row)):
-        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject):
+        for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
         return row.leg_count
     return 1

@@ -38,7 +38,7 @@ from p2pledger.market.features.settlement.matching.decision import (
     sides_awaiting,
 )
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, forget_held_reports
-from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, with_affirmation
+from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, unread_side, with_affirmation
 from p2pledger.market.features.settlement.matching.placing import (
     is_being_rekeyed,
     offer_trade,
@@ -130,13 +130,18 @@ def place_report(
         _reject(books, block, report, ALREADY_REPORTED)
         return
 
-    has_unread_sides = len(named) == MAX_CANDIDATES  # The firms' trade may be among those.
-    sides = [*named, *sides_awaiting(books, block, report, key)]
+    awaiting, unread = sides_awaiting(books, block, report, key)
+    sides = [*named, *awaiting]
     decision = decide_report(books, block, report, key, sides)
     if decision.answer is Answer.NEW:
         decision = among_reports
+    if decision.answer is Answer.NEW and (unread := unread_side(named) or unread):
+        decision = Decision(Answer.CONFLICT, unread, is_in_doubt=True)
+    if is_separate and unread_side(named):  # One firm's answer must not override a hold of the other's unread side.
+        raise Refused(Reason.AMBIGUOUS_AFFIRMATION, TOO_MANY_SIDES)
+    has_too_many_sides = len(named) == MAX_CANDIDATES and not block.has(Gate.BOUNDS_DECIDE_NOTHING)
     trade = load_trade(books, decision.trade) if decision.trade else None
-    if decision.answer is Answer.REPEAT or has_unread_sides:
+    if decision.answer is Answer.REPEAT or has_too_many_sides:
         _reject(books, block, report, REPEATS_TRADE if decision.trade else TOO_MANY_SIDES)
     elif decision.answer is Answer.COUNTERPART and trade:
         if not _try_to_take_over(books, block, key, report, trade):
@@ -343,7 +348,7 @@ def _pass_venue_to_allocations(books: Books, block: BlockContext, key: TradeKey,
     for identifier in allocations_of(books, trade):
         put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=venue))
         piece = record_of(books, identifier, require_instruction(books, identifier))
-        for side in sides_awaiting(books, block, piece, key):
+        for side in sides_awaiting(books, block, piece, key).found:
             offer_trade(books, block, side, identifier)
 
 
@@ -423,7 +428,10 @@ def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, a
         piece = record_of(books, identifier, require_instruction(books, identifier))
         if (key := subject_of(books, identifier, piece.row)) is None:
             continue
-        named = [each for each in sides_with(books, block, key, SIDE) if not _replaces_allocation(books, key, each)]
+        named = sides_with(books, block, key, SIDE)
+        if unread_side(named):
+            raise Refused(Reason.BAD_PART, TOO_MANY_SIDES)
+        named = [each for each in named if not _replaces_allocation(books, key, each)]
         decision = decide_report(books, block, piece, key, named)
         trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
         if trade:
@@ -440,7 +448,7 @@ def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, a
             raise Refused(Reason.BAD_PART, f"{key.reference} already names another trade")
         list_trade(books, key, identifier, piece.row, booked_with_block=bits_of(books, key, firms))
         list_by_terms(books, key, identifier, piece.row, is_reported=True)
-        for side in (*named, *sides_awaiting(books, block, piece, key)):
+        for side in (*named, *sides_awaiting(books, block, piece, key).found):
             offer_trade(books, block, side, identifier)
     note_replacements(books, block, block_trade, replacements)
 

@@ -11,7 +11,8 @@ settlement that takes its units to Python, where a trade with a worse rank waits
 
 from __future__ import annotations
 
-from itertools import islice
+from collections.abc import Iterable
+from itertools import islice, takewhile
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -28,7 +29,9 @@ from p2pledger.market.features.settlement.queue.rows import (
     PAUSED,
     QueuedTrade,
     StoppedDelivery,
+    WaitByRank,
     free_units,
+    is_paused,
     queued_trade,
 )
 from p2pledger.market.features.settlement.queue.stopped import debited_holdings, is_short_for_stopped
@@ -37,10 +40,14 @@ from p2pledger.market.features.settlement.timing.settings import open_day
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.holdings.pacing import PAGE_ROWS
 from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 UNPACED_PARTS: Final = 16
 PAUSE_STEP_MS: Final = 1_000
+MAX_AHEAD: Final = 256
+"""The limit on the better ranks that are searched for a pause."""
+UNREAD_PAUSE_MS: Final = 60_000
 
 
 def pause_after_part(books: Books, block: BlockContext, identifier: TradeId) -> None:
@@ -89,13 +96,41 @@ def _pause_ahead_ms(
     """Return the end of the last pause among the trades that rank before this one in a holding; 0 if none is paused.
 
     A pause in another market does not count if it would outlast this trade's cut-off.
+
+    If more than a page of trades are paused, those that rank ahead are read instead. Beyond ``MAX_AHEAD`` of those,
+    an unread one may be paused. This trade then waits for at least ``UNREAD_PAUSE_MS``.
     """
-    latest_ms = 0
-    for _, delivery in islice(books.rows(StoppedDelivery, StoppedDelivery.prefix(holding, PAUSED)), PAGE_ROWS):
-        other, calendar = delivery.instruction, require_calendar(books, row.calendar)
+    if not (others := _first_paused(books, holding)):
+        return 0
+    calendar, own_rank = require_calendar(books, row.calendar), rank_in(holding, identifier, row, queued)
+    now_ms, cut_off_ms = block.as_of_ms, calendar.cut_off_ms(calendar.day_of(block.as_of_ms))
+    ends_ms = []
+    if len(others) > PAGE_ROWS and block.has(Gate.BOUNDS_DECIDE_NOTHING):
+        ahead = _ranked_before(books, holding, own_rank)
+        later = (each.instruction for each in ahead if now_ms < each.from_ms <= cut_off_ms)
+        others = [each for each in later if is_paused(queued_trade(books, each) or QueuedTrade(), now_ms)]
+        if len(ahead) > MAX_AHEAD:
+            ends_ms.append(min(now_ms + UNREAD_PAUSE_MS, cut_off_ms))
+    for other in others[:PAGE_ROWS]:
         paused = queued_trade(books, other) or QueuedTrade()
-        rank = rank_in(holding, other, require_instruction(books, other), paused)
-        is_ahead = other != identifier and rank < rank_in(holding, identifier, row, queued)
-        if is_ahead and block.as_of_ms < paused.from_ms <= calendar.cut_off_ms(calendar.day_of(block.as_of_ms)):
-            latest_ms = max(latest_ms, paused.from_ms)
-    return latest_ms
+        if other != identifier and rank_in(holding, other, require_instruction(books, other), paused) < own_rank:
+            ends_ms.append(paused.from_ms)
+    return max((each for each in ends_ms if now_ms < each <= cut_off_ms), default=0)
+
+
+def keep_rank_among_pauses(books: Books, block: BlockContext, identifier: TradeId, holdings: Iterable[bytes]) -> None:
+    """List a trade as paused if it waits for more pauses than were read. A worse rank's pause may end first."""
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING) and any(len(_first_paused(books, each)) > PAGE_ROWS for each in holdings):
+        list_stopped_deliveries(books, identifier, PAUSED)
+
+
+def _first_paused(books: Books, holding: bytes) -> list[bytes]:
+    """Return a holding's paused trades, up to one more than a page."""
+    rows = islice(books.rows(StoppedDelivery, StoppedDelivery.prefix(holding, PAUSED)), PAGE_ROWS + 1)
+    return [delivery.instruction for _, delivery in rows]
+
+
+def _ranked_before(books: Books, holding: bytes, rank: bytes) -> list[WaitByRank]:
+    """Return the entries with a better rank in a holding's queue, up to one more than ``MAX_AHEAD``."""
+    entries = (entry for _, entry in books.rows(WaitByRank, WaitByRank.prefix(holding)))
+    return list(islice(takewhile(lambda entry: entry.rank < rank, entries), MAX_AHEAD + 1))

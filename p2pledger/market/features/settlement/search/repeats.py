@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from operator import attrgetter
 from typing import Final
@@ -19,16 +19,19 @@ from p2pledger.market.features.settlement.indexes import (
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, legs_of
 from p2pledger.market.features.settlement.search.match_index import MAX_SIMILAR
 from p2pledger.market.features.settlement.trade.parts import Pieces
+from p2pledger.market.features.settlement.trade.trade_keys import add_search_work
 from p2pledger.market.reading.indexes import key_parts
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import Instruct, Leg, message_salt, own_reference_salt
 from p2pledger.primitives.market.repeats import is_named_by_terms, omitted_payments, private_prices
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 
+MAX_SAME_REFERENCE: Final = 256
+"""The limit on an account's sides of one trade date and own reference that are compared with a new one."""
 _OUTLINE: Final = attrgetter("trade_day", "settle_day", "calendar", "leg_count")
 
 
@@ -83,13 +86,24 @@ def _accounts_of(books: Books, firm: bytes, legs: Iterable[Leg | LegRow]) -> set
     return {account for leg in legs for account in (leg.giver, leg.taker) if holder_of(books, account) == firm}
 
 
-def side_prefixes(books: Books, block: BlockContext, sender: bytes, trade_day: int, reference: str) -> Iterable[bytes]:
-    """Return the identifiers, or their first bytes, of the first sides that may have an ``own_reference_subject``."""
+def side_prefixes(books: Books, block: BlockContext, sender: bytes, trade_day: int, reference: str) -> Iterator[bytes]:
+    """Yield the identifiers, or their first bytes, of the sides that may have an ``own_reference_subject``.
+
+    Refuse with ``not_permitted`` after ``MAX_SAME_REFERENCE``, since an unread one may be the same trade.
+    """
     subject = own_reference_subject(sender, trade_day, reference)
     derived = [derived_identifier(sender, reference)] if block.has(Gate.TRADE_RECORDS) else []
     existing = (key for key in derived if (row := books.row(InstructionRow, key)) and subject in side_subjects(row))
     new = (key[33:65] for key, _ in books.rows(NewSide, NewSide.prefix(subject)))
-    return islice(chain(existing, new, key_parts(books.state, REFERENCES_FOR_RULES, subject, b"")), MAX_SIMILAR)
+    prefixes = chain(existing, new, key_parts(books.state, REFERENCES_FOR_RULES, subject, b""))
+    yield from islice(prefixes, MAX_SIMILAR)
+    if not block.has(Gate.BOUNDS_DECIDE_NOTHING):
+        return
+    for count, prefix in enumerate(prefixes, MAX_SIMILAR):
+        if count == MAX_SAME_REFERENCE:
+            raise Refused(Reason.NOT_PERMITTED, "too many of your sides have this reference: use another")
+        add_search_work(block, SEARCH_STEP_WORK)
+        yield prefix
 
 
 def _require_not_sent_by(books: Books, block: BlockContext, operation: Instruct, sender: bytes) -> None:

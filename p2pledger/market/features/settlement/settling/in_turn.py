@@ -27,7 +27,7 @@ from p2pledger.market.features.settlement.queue.listing import (
     paced_review_ms,
     wait_on,
 )
-from p2pledger.market.features.settlement.queue.pauses import overtaken_pauses
+from p2pledger.market.features.settlement.queue.pauses import keep_rank_among_pauses, overtaken_pauses
 from p2pledger.market.features.settlement.queue.rows import QueuedTrade, StoppedTotal, queue_of, queued_trade
 from p2pledger.market.features.settlement.queue.serving import gives_way
 from p2pledger.market.features.settlement.queue.stopped import overtaken_holdings, recheck_before_ms, requeue_untried
@@ -176,6 +176,7 @@ def _attempt_unless_overtaking(
         clear_entries(books, identifier, max(pause_ends_ms.values()))
     if pause_ends_ms or is_retry:
         wait_on(books, now, identifier, row, dict.fromkeys(holdings, 0))
+    keep_rank_among_pauses(books, block, identifier, pause_ends_ms)
     _set_recheck(books, identifier, recheck_ms)
     return cost + requeue_untried(books, now, stopped, recheck_ms)
 

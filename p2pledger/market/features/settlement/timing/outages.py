@@ -31,6 +31,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.schemas import SchemaRecord
+from p2pledger.primitives.text.dates import DAY_MS
 
 _MINUTE_MS: Final = 60_000
 MAX_DELAY_MS: Final = 15 * _MINUTE_MS
@@ -41,6 +42,7 @@ _CURE_MS: Final = WATCHED_MS - MAX_DELAY_MS
 _MAX_OUTAGES: Final = 32
 _MAX_REOPENED_AGE_DAYS: Final = 366
 _MAX_CALENDARS: Final = 256
+_MAX_CLOSED_MS: Final = 14 * DAY_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,11 +88,14 @@ def is_lost(books: Books, calendar: CalendarRow, day: int) -> bool:
     return any(each.first_day <= day <= each.last_day for each in _outages_of(books, calendar))
 
 
-def resumes_after(books: Books, time_ms: int) -> bool:
-    """Return whether the latest outage of any calendar has postponed its trades to a settlement time after
-    ``time_ms``.
+def resumes_after(books: Books, block: BlockContext, time_ms: int) -> bool:
+    """Return whether the latest outage of any calendar may have postponed its trades to a time after ``time_ms``.
+
+    A calendar that is not read is taken to have had an outage just now, and to stay closed for ``_MAX_CLOSED_MS``.
     """
-    for key, row in islice(books.rows(Outages), _MAX_CALENDARS):
+    for count, (key, row) in enumerate(books.rows(Outages)):
+        if count == _MAX_CALENDARS:
+            return block.has(Gate.BOUNDS_DECIDE_NOTHING) and time_ms < block.time_ms + _MAX_CLOSED_MS
         calendar = require_calendar(books, key[1:17].rstrip(b"\0").decode())
         if calendar.settlement_ms(calendar.business_day_from(row.periods[-1].last_day + 1)) > time_ms:
             return True

@@ -57,6 +57,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -82,6 +83,8 @@ REPORTED: Final = 8
 firms' trade and that lacks its reference."""
 MAX_CANDIDATES: Final = 64
 """The limit on the instructions with one trade key that an operation reads."""
+MAX_PASSED: Final = 1_024
+"""The limit on the listings at other prices that a report passes in one class. A wide tolerance sorts after them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +147,13 @@ class TermsKey(NamedTuple):
     def overflow(self, account: bytes) -> TermsKey:
         """Return the key of an account's further sides: the date, the digest's second half, and the account."""
         return self._replace(group=self.group[:4] + self.group[12:] + account[:8])
+
+
+class Candidates(NamedTuple):
+    """The result of a search. If it was cut short, ``unread`` is the instruction at which it ended."""
+
+    found: list[bytes]
+    unread: TradeId
 
 
 def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey:
@@ -251,10 +261,34 @@ def scan_unbooked(books: Books, terms: TermsKey, bit: int) -> Iterator[tuple[byt
     return ((row_key[38:70], row) for each in (bit, BOTH_FIRMS) for row_key, row in _near(books, terms, each, None))
 
 
-def waiting_sides(books: Books, key: TradeKey, terms: TermsKey, legs: Sequence[LegRow], bit: int) -> list[bytes]:
+def within_reach(
+    books: Books, block: BlockContext, terms: TermsKey, class_: int, limit: int = MAX_CANDIDATES
+) -> tuple[list[tuple[bytes, KeyedInstruction]], TradeId]:
+    """Like ``with_equal_terms``, for a class with tolerances. Listings at other prices do not count towards ``limit``.
+
+    Also return the instruction at which too many of those have cut the search short; empty if they have not.
+    """
+    if not block.has(Gate.BOUNDS_DECIDE_NOTHING):
+        return with_equal_terms(books, terms, class_, limit=limit), TradeId(b"")
+    found: list[tuple[bytes, KeyedInstruction]] = []
+    for count, (row_key, row) in enumerate(_from_lowest_cash(books, terms, class_)):
+        if _is_within_reach(terms, row_key):
+            found.append((row_key[38:70], row))
+            if len(found) == limit:
+                break
+        elif count - len(found) == MAX_PASSED:
+            block.effort.note(SlowPath.LISTED_TRADE)
+            return found, TradeId(row_key[38:70])
+    return found, TradeId(b"")
+
+
+def waiting_sides(
+    books: Books, block: BlockContext, key: TradeKey, terms: TermsKey, legs: Sequence[LegRow], bit: int
+) -> Candidates:
     """Return a firm's first sides with these terms, and those in the overflow of its account in these legs."""
     groups = terms, *(terms.overflow(account) for account in sorted(trading_accounts(books, key, legs, bit))[:1])
-    return [side for each in groups for side, _ in with_equal_terms(books, each, AWAITING_REPORT + bit)]
+    searches = [within_reach(books, block, each, AWAITING_REPORT + bit) for each in groups]
+    return Candidates([side for found, _ in searches for side, _ in found], max(unread for _, unread in searches))
 
 
 def trading_accounts(books: Books, key: TradeKey, legs: Sequence[LegRow], bit: int) -> set[bytes]:
@@ -266,13 +300,22 @@ def trading_accounts(books: Books, key: TradeKey, legs: Sequence[LegRow], bit: i
 def _near(
     books: Books, terms: TermsKey, class_: int, limit: int | None = MAX_CANDIDATES
 ) -> Iterator[tuple[bytes, KeyedInstruction]]:
-    prefix, lowest = KeyedInstruction.prefix(terms.group + bytes((class_,))), terms.cash - terms.tolerance
-    after = (prefix + (lowest - 1).to_bytes(8)).ljust(PART_KEY_WIDTH, b"\xff") if lowest > 0 else None
-    for row_key, row in islice(books.rows(KeyedInstruction, prefix, after), limit):
-        if int.from_bytes(row_key[30:38]) <= terms.cash + terms.tolerance:
+    for row_key, row in islice(_from_lowest_cash(books, terms, class_), limit):
+        if _is_within_reach(terms, row_key):
             yield row_key, row
         elif class_ in UNBOOKED:  # These have no tolerance, so the rest is further away.
             return
+
+
+def _from_lowest_cash(books: Books, terms: TermsKey, class_: int) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    """Yield the listings of a class whose highest cash is at least the lowest of these terms."""
+    prefix, lowest = KeyedInstruction.prefix(terms.group + bytes((class_,))), terms.cash - terms.tolerance
+    after = (prefix + (lowest - 1).to_bytes(8)).ljust(PART_KEY_WIDTH, b"\xff") if lowest > 0 else None
+    return books.rows(KeyedInstruction, prefix, after)
+
+
+def _is_within_reach(terms: TermsKey, row_key: bytes) -> bool:
+    return int.from_bytes(row_key[30:38]) <= terms.cash + terms.tolerance
 
 
 def unbooked_trades(books: Books, key: TradeKey, bit: int) -> Iterator[bytes]:
