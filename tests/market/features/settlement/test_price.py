@@ -14,7 +14,8 @@ from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import AddLegs, Cancel, LegLabel
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.primitives.responses.matching import Affirmation
+from p2pledger.primitives.responses.matching import Affirmation, TradeBreaks
+from p2pledger.primitives.responses.views import InstructionReasons
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
 from tests.market.features.settlement.priced import (
@@ -137,6 +138,23 @@ def test_sides_that_disagree_about_the_price_do_not_match():
     world, legs = founded(), "a>b 7 shares, b>a 600 price, b>agent 400 "
     send(world, sold := side("a", "b", legs + "price"), side("b", "a", legs + "charge"))
     assert (status(world, sold), state(world, sold.id).reason) == ("waiting", "DMON")
+
+
+@pytest.mark.parametrize("references", [("", ""), ("T", ""), ("T", "U")], ids=str)
+def test_sides_that_differ_only_in_their_marks_are_a_break(references):
+    world, legs = founded(), "a>b 7 shares, b>a 60000 price, b>agent 220000 "
+    sides = side("a", "b", legs + "price", references[0]), side("b", "a", legs + "charge", references[1])
+    send(world, *sides)
+    sold, bought = (seen(world, TradeBreaks, "trade_breaks", ACCOUNTS[name], b"").lines for name in "ab")
+    told = [seen(world, InstructionReasons, "instruction_reasons", each.id).told for each in sides]
+    if all(references):  # Two common references name two trades.
+        assert (sold, bought, [each.line.code for each in told]) == ((), (), ["CMIS", "CMIS"])
+        return
+    assert [line.theirs.id for line in (*bought, *sold)] == [each.id for each in sides]
+    differences = {each.field: (each.ours, each.theirs) for each in sold[0].differences}
+    assert sorted(differences["amounts"][0].split("; ")) == ["2,200.00", "600.00"]
+    assert (differences["amounts"][1], differences["charges"]) == ("600.00", ("none", "2,200.00 from b to agent"))
+    assert [each.line.code for each in told] == ["DMON", "DMON"]
 
 
 @pytest.mark.parametrize("order", [1, -1], ids=["seller first", "buyer first"])

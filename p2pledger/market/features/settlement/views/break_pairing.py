@@ -190,9 +190,38 @@ def _pair_accounts(read: Reading, statement: Statement) -> Pairing:
             if rest := [side for side in sides if side[0] not in pairs and side[1].trade_day == day]:
                 rows = [(key, row) for key, row in affirmed.items() if row and row.trade_day == day]
                 pairs |= _pair(rest, [(key, _statement_of_trade(read, key, row)) for key, row in rows])
+    pairs |= _pair_relabelled(*([x for x in each if x[0] not in pairs] for each in (left, right)))
     pairs |= _pair_reversed(read, *([x for x in each if x[0] not in pairs] for each in (left, right)))
     differences = {key: (other, differing_fields(pairs[other][1], side)) for key, (other, side) in pairs.items()}
     return Pairing(differences, rivals)
+
+
+def _pair_relabelled(left: Sequence[Side], right: Sequence[Side]) -> dict[bytes, Side]:
+    """Pair the sides that have the same amounts, but disagree about which of them are the price.
+
+    One mark changes several matching fields, so such sides are no near match.
+    """
+
+    def unlabelled(side: Statement) -> tuple[object, ...]:
+        amounts = sorted([*side.amounts, *(charge.amount for charge in side.charges)])
+        return side.securities, side.quantities, side.trade_day, side.settle_day, side.calendar, *amounts
+
+    def with_reference(side: Statement) -> tuple[object, ...]:
+        return side.reference, *unlabelled(side)
+
+    pairs: dict[bytes, Side] = {}
+    if not any(side.charges for _, side in (*left, *right)):
+        return pairs
+    for group_of in (with_reference, unlabelled):  # Equal references come first.
+        waiting = dict[object, list[Side]]()
+        for key, side in (each for each in left if each[0] not in pairs):
+            waiting.setdefault(group_of(side), []).append((key, side))
+        for key, side in (each for each in right if each[0] not in pairs):
+            others = waiting.get(group_of(side))
+            if others and others[-1][1].charges != side.charges and side.agrees(others[-1][1], "reference"):
+                other = others.pop()
+                pairs[key], pairs[other[0]] = other, (key, side)
+    return pairs
 
 
 def _pair_reversed(read: Reading, left: Sequence[Side], right: Sequence[Side]) -> dict[bytes, Side]:

@@ -97,6 +97,8 @@ class Breaks:
         if wait_of(self._read, identifier, row) or wait_of(self._read, other, other_row):
             return None
         sides = terms_of(self._read, identifier, row), terms_of(self._read, other, other_row)
+        if {"cash", "amounts"}.issubset(differing) and len({self._text(side, "charges") for side in sides}) > 1:
+            differing = (*differing, "charges")  # A payment that one side's price lacks may be among its charges.
         differences = tuple(
             Difference(x.name, x.reported_reason, *(self._text(side, x.name) for side in sides))
             for x in MATCHING_FIELDS
