@@ -102,6 +102,23 @@ def test_an_invitation_holds_no_secret_and_outlasts_the_replay_window(tmp_path, 
             assert json.loads(path.read_text())["secret_seed"] not in "".join(texts)
 
 
+def test_no_invitation_is_written_until_its_party_can_connect(tmp_path, p2pledger):
+    with market_in(tmp_path) as market:
+        market.init("CSD", "--role", "depository", "--register", "CSD")
+        market.found(["CSD"], "--access", "open")
+        market.start("CSD")
+        market.healthy("CSD")
+        parties = write_parties(tmp_path, "Ida", market.init("Ida", "--kind", "client")["member_key"], "CSD")
+        report = import_market_sync(parties, tmp_path / "CSD")
+        assert (report.invitations, list(tmp_path.rglob("*.invitation"))) == ({}, [])
+        assert any("--set party_access=1" in each for each in report.warnings)
+        number = market.at("CSD", "network", "proposal", "make", "--set", "party_access=1", "--by", "CSD")["number"]
+        market.at("CSD", "network", "proposal", "vote", number, "yes", "--by", "CSD")
+        market.at("CSD", "network", "proposal", "show", number, "--wait")
+        file = import_market_sync(parties, tmp_path / "CSD").invitations["Ida"]
+        assert market.tried("Ida", "node", "join", file, "--json").values["registration"] == "complete"
+
+
 def test_a_broker_invites_and_the_depository_signs_by_importing_the_same_file(network):
     broker, depository = office_of(network, "broker-1"), office_of(network, NODE)
     for name, is_last in ("Bea", False), ("Bo", True):

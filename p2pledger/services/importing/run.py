@@ -109,9 +109,10 @@ async def import_market(
                     sender = (ApprovalSender if is_clerk else Sender)(
                         market, staging, is_dry_run=dry_run, timeout_s=timeout_s
                     )
-                    report = await _Run(market, staging, sender, progress, options, format).run()
+                    run = _Run(market, staging, sender, progress, options, format)
+                    report = await run.run()
                     if report.tables["parties"].drafted and not dry_run:
-                        report = replace(report, invitations=await write_invitations(market))
+                        report = await run.with_invitations(report)
             except (TimedOut, ConnectionLost) as error:
                 error.hint = "Run the same import again: it continues, and enters no row twice"
                 raise
@@ -231,6 +232,10 @@ class _Run:
     async def _note_mismatches(self) -> None:
         if self._trades.has_sides:
             await note_mismatches(self._market, self._staging)
+
+    async def with_invitations(self, report: Report) -> Report:
+        invitations = await write_invitations(self._market, self._warn)
+        return replace(report, invitations=invitations, warnings=self._warnings)
 
     def _warn(self, *warnings: str) -> None:
         self._warnings += warnings
