@@ -6,13 +6,14 @@ import pytest
 
 from p2pledger.market.features.offerings.invitations import is_money_at_broker
 from p2pledger.market.reading import budget
-from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import SetPriority
 from p2pledger.primitives.market.instructions import Leg, SetHold
 from p2pledger.primitives.market.parties import Allocate, RegisterParty, RoleNumber
 from p2pledger.primitives.notation.quoting import SLASHES
 from p2pledger.primitives.responses.customers import CustomerHoldings
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.labels import Labels
 from p2pledger.primitives.responses.open_trades import OpenTrades
 from p2pledger.primitives.responses.views import InstructionReasons, Tasks
@@ -199,3 +200,28 @@ def test_a_side_is_missing_if_its_only_candidate_is_in_another_break():
     assert sorted(what for what, _ in tasks(world, BROKER, "broker")) == ["affirm", "correct_instruction"]
     trades = seen(world, OpenTrades, "open_trades", BROKER, "", b"", 9, reader="broker").lines
     assert sorted(each.line.code for each in trades) == ["CMIS", "DMON"]
+
+
+def trade_for(world, instruction, party, reader):
+    """Return the account of a party's view of a trade, or the refusal's code and text."""
+    try:
+        return seen(world, FirmTrade, "firm_trade", instruction, party, 0, reader=reader).account
+    except NoView as refusal:
+        return refusal.code, str(refusal)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_customer_stands_for_her_sub_account_in_a_trade_only_for_entitled_readers(is_closed):
+    world = with_customer()
+    sub, other = open_sub(world), open_sub(world, DAVE)
+    world.do(hers := sale(sub, 5, 500), "broker", "bob")
+    world.do(his := sale(other, 5, 500), "broker", "bob")
+    if is_closed:
+        close(world)
+    for reader in ("carol", "broker", "csdc"):
+        assert trade_for(world, hers[0].id, CAROL, reader) == sub
+    assert trade_for(world, his[0].id, CAROL, "broker")[0] in ("not_a_participant", "not_entitled")
+    refusals = [trade_for(world, each[0].id, CAROL, "bob") for each in (hers, his)]
+    texts = [text.replace(each[0].id.hex()[:16], "") for (_, text), each in zip(refusals, (hers, his), strict=True)]
+    assert [code for code, _ in refusals] == ["not_entitled" if is_closed else "not_a_participant"] * 2
+    assert texts[0] == texts[1]

@@ -12,11 +12,12 @@ from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin, SetHold, own_reference_salt
 from p2pledger.primitives.market.netting import side_id
 from p2pledger.primitives.responses.fails import PenaltyDetails
+from p2pledger.primitives.responses.firm_trade import FirmTrade
 from p2pledger.primitives.responses.open_trades import OpenTrades
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.days.market import ACCOUNTS, founded
 from tests.market.features.settlement.firm_views import allocate, market, pair, pay, report, run, sale, side, view
-from tests.market.market_world import SHARE
+from tests.market.market_world import SHARE, account
 from tests.market.reading.queries import seen
 from tests.market.small_market import key
 from tests.market.trading import TODAY
@@ -46,6 +47,18 @@ def test_the_allocations_of_a_venues_trade_have_the_reference_of_the_linked_side
         [("A-1", "V-9/1"), ("A-1", "V-9/2")],
         [("", "V-9/1"), ("", "V-9/2")],
     )
+
+
+def test_a_customer_finds_her_sub_account_among_a_blocks_allocations():
+    world = market()
+    trade = report(world, *sale("a", "b"))
+    allocate(world, trade, "b", ("b/1", 30), ("b/2", 10))
+    for instruction in trade, part_id(trade, 2):
+        hers, by_account = (
+            seen(world, FirmTrade, "firm_trade", instruction, each, 0, reader="b")
+            for each in (account("customer-b2"), ACCOUNTS["b/2"])
+        )
+        assert hers == by_account
 
 
 def test_a_name_that_shows_the_reference_is_not_repeated():

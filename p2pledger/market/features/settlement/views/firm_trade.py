@@ -18,7 +18,7 @@ from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
 
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import customer_of, holder_of, sub_accounts_of
 from p2pledger.market.features.settlement.legs.charges import charges_of
 from p2pledger.market.features.settlement.legs.fees import hidden_legs, visible_added_charges
 from p2pledger.market.features.settlement.rows import (
@@ -76,12 +76,13 @@ def firm_trade(read: Reading, instruction: bytes, account: bytes = b"", skip: in
     """Return the trade of any side, report, part, allocation or novated side, as an account's firm sees it.
 
     Without an account, it is for the instruction's sender, or for the reader's own firm if it may not read the sender.
-    Raises NoView ``unknown_instruction``, ``not_entitled`` or ``not_a_participant``.
+    A broker's customer stands for her sub-account in the trade.
+    Raises NoView ``unknown_instruction``, ``not_entitled``, ``not_a_participant`` or ``ambiguous``.
     """
     books, firm_of = read.books, partial(holder_of, read.books)
     named = require_visible(read, instruction)
     start = Found(*principal_of(books, instruction), read.block.height, books)
-    account = account or _default_account(read, named, start)
+    account = _own_sub_account(read, account, start) if account else _default_account(read, named, start)
     if not _may_read_holding(read, account, start):
         read.scope.require("the trades of", [account])
     own = own_trade(start, account, firm_of)
@@ -132,6 +133,26 @@ def _may_read_holding(read: Reading, account: bytes, trade: Found) -> bool:
     """Return whether the reader may read a holding of an account that the trade moves, as its depository may."""
     legs = () if read.scope.reads_all else legs_of(read.books, trade.key)
     return any(account in (leg.giver, leg.taker) and read.scope.may_read(account, leg.asset) for leg in legs)
+
+
+def _own_sub_account(read: Reading, party: bytes, trade: Found) -> bytes:
+    """Return a customer's sub-account in a trade or its allocations, if the reader may know that it is hers.
+
+    Otherwise return the party itself, so that the answer is the same as if she had no such account.
+    """
+    books = read.books
+    if not any(sub_accounts_of(books, party)) or takes_part(trade, party, partial(holder_of, books)):
+        return party
+    legs = legs_of(books, trade.key)
+    accounts = {*accounts_in((*legs, *trade.row.added_charges)), *(each.account for each in cuts_of(trade).shares)}
+    own = [
+        account
+        for account in sorted(accounts)
+        if customer_of(books, account) == party and any(read.scope.looks_through(account, leg.asset) for leg in legs)
+    ]
+    if len(own) > 1:
+        raise NoView("ambiguous", f"{read.called(party)} has several sub-accounts in this trade: name one of them")
+    return own[0] if own else party
 
 
 def _default_account(read: Reading, named: InstructionRow, trade: Found) -> bytes:
