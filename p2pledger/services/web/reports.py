@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from dataclasses import asdict
 from itertools import groupby, islice
 from typing import Annotated, Final
 
+from p2pledger.client.api.preparing.prefixes import is_full_id
 from p2pledger.oversight.reports import workload
 from p2pledger.oversight.reports.exposure import Exposure, exposures
 from p2pledger.oversight.reports.exposure_graph import drawn_lines, exposure_svg
@@ -61,8 +63,15 @@ class Fails:
 
 
 @dataclass(frozen=True, slots=True)
+class ExposureLine(Exposure):
+    """An exposure. Unless ``has_account``, the creditor is a description, such as the holders of some notes."""
+
+    has_account: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class Exposures:
-    lines: tuple[Exposure, ...]
+    lines: tuple[ExposureLine, ...]
     next: int
 
 
@@ -166,7 +175,11 @@ def exposure_report(
     """The exposures between parties, by asset. ``only_quick`` limits only the whole market's."""
     if only_quick and not (party or asset):
         _require_quick(context, workload.open_trades(context.read), "a party or an asset")
-    return Exposures(*page_of(exposures(context.read, party=party, asset=_assets(context, asset)), after, limit))
+    page, further = page_of(exposures(context.read, party=party, asset=_assets(context, asset)), after, limit)
+    accounts = {name for name in {line.creditor for line in page} if is_full_id(name) or name in context.names.accounts}
+    return Exposures(
+        tuple([ExposureLine(**asdict(line), has_account=line.creditor in accounts) for line in page]), further
+    )
 
 
 def valued_exposure_report(

@@ -111,7 +111,7 @@ const exposureTable = ({ rows, more }) =>
     more,
     columns: [
       { head: t("report.debtor"), cell: (line) => party(line.debtor), by: (line) => line.debtor },
-      { head: t("report.creditor"), cell: (line) => party(line.creditor), by: (line) => line.creditor },
+      { head: t("report.creditor"), cell: (line) => (line.has_account ? party(line.creditor) : text(line.creditor)), by: (line) => line.creditor },
       { head: t("asset"), cell: (line) => namedAsset(line), by: (line) => line.asset },
       ...["gross", "net", "secured", "conditional"].map((field) => figure(field)),
     ],
