@@ -139,9 +139,14 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
         Legitimate.EARLY_RELEASE: Stop(when(3, 23), when(5, 5)),
     }
     upgrade_at = when(-2) if difference is Legitimate.UNDATED_SALE else None
-    result = play(Scenario(delays.get(difference, OUTAGE), NEEDS[difference], upgrade_at), NEWEST_RULES)
-    assert result.findings == []
-    assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
+    scenario = Scenario(delays.get(difference, OUTAGE), NEEDS[difference], upgrade_at)
+    expected = {NEWEST_RULES: [difference.name]}
+    if difference in (Legitimate.ROUNDING, Legitimate.LAPSED_RIGHTS):  # From version 10 on, a late cycle closes first.
+        expected = {9: [difference.name], NEWEST_RULES: []}
+    for rules_version, names in expected.items():
+        result = play(scenario, rules_version)
+        assert result.findings == []
+        assert [name for section, name in result.counts if section == "legitimate"] == names
 
 
 @pytest.mark.slow
