@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.market.features.settlement.matching import linking
+from p2pledger.market.features.settlement.matching import linking, long_search
 from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES, MAX_PASSED
 from p2pledger.primitives.market.instructions import Affirm
 from tests.market.days.market import ACCOUNTS
@@ -27,6 +27,36 @@ CASH = 6 * PRICE
 
 def separate(world, made, firm):
     return world.judged(Affirm(made.id, ACCOUNTS[firm], state(world, made.id).legs_digest, separate=True), firm)[0]
+
+
+# Trades with one reference
+
+
+def order_fills(count):
+    """Return the reports of one order at different prices, and a side for the last one in key order."""
+    fills = sorted((report(cash=CASH + at) for at in range(count)), key=lambda each: each.id)
+    return fills, side("a", "S-1", reference="F-1", cash=fills[-1].legs[1].amount)
+
+
+@pytest.mark.parametrize("count", [MAX_CANDIDATES, MAX_CANDIDATES + 1])
+def test_a_held_side_finds_its_trade_among_many_with_its_reference(count):
+    world, (fills, sold) = market(), order_fills(count)
+    send_together(world, fills)
+    send(world, held(sold))
+    assert relation(world, sold) == fills[-1].id
+    assert [each.id for each in fills if state(world, each.id).holds] == [fills[-1].id]
+
+
+def test_a_side_that_cannot_read_all_trades_with_its_reference_tries_again(monkeypatch):
+    world, (fills, sold) = market(), order_fills(MAX_CANDIDATES + 2)
+    send_together(world, fills)
+    monkeypatch.setattr(long_search, "MAX_SEARCHED", 1)
+    assert world.judged(held(sold), "a")[0] == "not_matched"
+    send(world, sold)
+    assert relation(world, sold) == "conflicting"
+    send(world, side("a", "S-2", reference="F-1", cash=fills[0].legs[1].amount))
+    world.pass_days(0.001)
+    assert relation(world, sold) == fills[-1].id
 
 
 # Sides with one reference

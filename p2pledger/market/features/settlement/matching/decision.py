@@ -28,7 +28,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from itertools import chain, product
+from itertools import chain, islice, product
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -61,7 +61,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     add_search_work,
     find_listing,
     has_listings,
-    listed,
+    scan_by_reference,
     scan_unbooked,
     sought_terms,
     terms_key,
@@ -113,7 +113,7 @@ class Decision:
     is_in_doubt: bool = False
     """Whether only the firms can say if the two are the same trade."""
     is_cut_short: bool = False
-    """Whether a side that is new has not read all equal trades of its venue, and so must search again."""
+    """Whether a side has not read all trades that may be its own, and so must search again."""
 
 
 def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
@@ -132,8 +132,12 @@ def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: Trade
 
     if key.reference:
         list_earlier_trades(books, block, key)
-        with_reference = listed(books, key, *unbooked, only=only)
-        decision = _compare_with_trades(books, block, side, key, with_reference)
+        with_reference = scan_by_reference(books, key, *unbooked, only=only)
+        first = list(islice(with_reference, MAX_CANDIDATES))
+        further = LongSearch(block, with_reference if block.has(Gate.BOUNDS_DECIDE_NOTHING) else ())
+        decision = _compare_with_trades(books, block, side, key, chain(first, further))
+        if further.unread and not decision.link:
+            return Decision(Answer.CONFLICT, further.unread, is_cut_short=True)
         if decision.answer is not Answer.NEW:
             return decision
 

@@ -137,6 +137,7 @@ def _attach_to_trade(
 ) -> None:
     """Act on the decision about a side that has found a trade, and write the side's row.
 
+        cut short     it passes no hold, since its trade is unknown, and is placed again
         in doubt      it waits for its firm's answer
         counterpart   it is linked
         conflict      it passes its holds to the trade, and waits for a correction
@@ -146,6 +147,10 @@ def _attach_to_trade(
     full limit. Otherwise the side waits as a conflict.
     """
     assert decision.answer is not Answer.NEW, "the side has found no trade"
+    if decision.is_cut_short:
+        retry_later(books, block, side)
+        put_conflicting(books, key, side.id, side.row.with_situation(Situation.LINK_REFUSED), decision.trade)
+        return
     if decision.is_in_doubt:
         _put_in_doubt(books, key, side, decision.trade)
         return
