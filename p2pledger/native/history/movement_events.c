@@ -330,7 +330,8 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
                !(is_same(deal->legs[at].deliverer, move->source) && is_same(deal->legs[at].receiver, move->target) &&
                  memcmp(deal->legs[at].asset, move->asset, 16) == 0))
             at++;
-        if (at == deal->count)
+        /* Another amount than the price is an added charge between the same accounts. */
+        if (at == deal->count || (!(deal->fees >> at & 1) && move->amount != deal->legs[at].amount))
             return;
         add_trade_cause(&event, terms, events->after, deal->causes[at][0], move->source, nullptr);
         add_trade_cause(&event, terms, events->after, deal->causes[at][1], move->target, nullptr);

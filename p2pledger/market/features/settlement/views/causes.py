@@ -8,7 +8,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.legs.charges import in_settlement_order
+from p2pledger.market.features.settlement.legs.charges import in_settlement_order, principal_legs
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     has_defined_price,
@@ -61,14 +61,20 @@ class _Terms:
     if there are no others.
     """
 
-    __slots__ = ("_pending", "receivers", "references")
+    __slots__ = ("_pending", "_prices", "receivers", "references")
 
     def __init__(self, block: ExecutedBlock, identifier: bytes) -> None:
         legs = _legs_with_causes(block, identifier)
-        if len(dict(legs)) < len(legs):  # A charge moves after a price between the same accounts.
-            legs = [legs[at] for at, _ in in_settlement_order(legs_of(block.after, identifier))]
         row = block.after.row(InstructionRow, identifier)
-        legs += [(Delivery(x.giver, x.taker, x.asset), _FEE) for x in (row.added_charges if row else ())]
+        added = [(Delivery(x.giver, x.taker, x.asset), _FEE) for x in (row.added_charges if row else ())]
+        self._prices: dict[Delivery, list[int]] = {}
+        """The amounts of the principal legs, if some legs have the same accounts and asset."""
+        if len(dict(legs + added)) < len(legs + added) and row and has_defined_price(block.after, row):
+            stored = legs_of(block.after, identifier)
+            for leg in principal_legs(stored):
+                self._prices.setdefault(Delivery(leg.giver, leg.taker, leg.asset), []).append(leg.amount)
+            legs = [legs[at] for at, _ in in_settlement_order(stored)]
+        legs += added
         self.references: dict[bytes, tuple[str, str]] = {}
         self._pending: dict[tuple[Delivery, bool], list[BusinessCause]] = {}
         for leg, causes in reversed(legs):
@@ -86,9 +92,13 @@ class _Terms:
     def take_cause(self, movement: Movement, account: bytes) -> BusinessCause:
         """Return the cause of the next leg that fits a movement.
 
-        Legs move in order, and that order may be all that distinguishes a side's price from its fee.
+        Legs move in order, and that order may be all that distinguishes a side's price from its fee. A netted price
+        does not move at all, so another amount between its accounts is a charge.
         """
-        return self._pending[delivery_of(movement), account != movement.source].pop()
+        delivery = delivery_of(movement)
+        pending = self._pending[delivery, account != movement.source]
+        is_charge = delivery in self._prices and movement.amount not in self._prices[delivery]
+        return BusinessCause.FEE if is_charge and BusinessCause.FEE in pending else pending.pop()
 
 
 def _legs_with_causes(block: ExecutedBlock, identifier: bytes) -> list[tuple[Delivery, LegCauses]]:
