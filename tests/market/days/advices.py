@@ -14,7 +14,7 @@ from p2pledger.services.fix.gateway.reports import acceptance
 from p2pledger.services.fix.message import Message
 from p2pledger.services.fix.tags import Tag
 from p2pledger.services.web.instructions import instruction
-from tests.market.days.day import HOLDS, firm_of
+from tests.market.days.day import HOLDS, THROUGH_VENUE, firm_of
 from tests.market.days.market import ACCOUNTS
 from tests.market.days.office import NAMES, facts_of, units_of
 
@@ -130,14 +130,16 @@ def _read_row(office, booking, row):
     if row is None:
         return {"status": "missing"}
     name = "reference" if office.was_matched(booking, row["height"]) else "common reference"
-    return {
+    facts = {
         name: row[f"{booking.role}_reference"],
         "quantity": units_of(row["agreed_quantity"], "security"),
         "settled quantity": units_of(row["settled_quantity"], "security"),
-        "amount": units_of(row["agreed_amount"], "cash"),
-        "settled amount": units_of(row["settled_amount"], "cash"),
         "status": row["status"],
     }
+    if booking.trade.is_cross and booking.trade.route == THROUGH_VENUE and booking.role == "seller":
+        return facts  # The firm has one row for two prices, and that has the buyer's.
+    amounts = {"amount": row["agreed_amount"], "settled amount": row["settled_amount"]}
+    return facts | {name: units_of(amount, "cash") for name, amount in amounts.items()}
 
 
 def _foreign_charges(booking, page):

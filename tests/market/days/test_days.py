@@ -70,6 +70,7 @@ FAULTS_OF_VERSION_9 = {
     "a repeated report settles again": ("books", [Trade(1, "a", "b", PLACE, PLACE, "sse", is_reported_twice=True)]),
     "a settled trade is unmatched for its firms": ("story", [BILLED]),
 }
+DEALT = Trade(1, "a", "b", PRECISE, PRECISE, "sse", route=THROUGH_VENUE)
 EARLIER_FINDINGS = {
     "the seller's amount settles with a paying agent": (
         "books",
@@ -101,6 +102,18 @@ EARLIER_FINDINGS = {
                 charges=(VENUE_FEE,),
             )
         ],
+    ),
+    "it does so if the price is netted, and for an added fee": (
+        "story",
+        [
+            replace(DEALT, market="NET", charges=(replace(VENUE_FEE, payer="seller", amount=-53),)),
+            replace(DEALT, number=2, market="NET", quantity=20, charges=(replace(VENUE_FEE, stated_by=("buyer",)),)),
+            replace(DEALT, number=3, quantity=30, charges=(replace(VENUE_FEE, stated_by=("buyer",)),)),
+        ],
+    ),
+    "a report that the firms have linked to their pair is not accepted again": (
+        "books",
+        [Trade(1, "a", "b", BARE, BARE, "sse", is_reported_twice=True)],
     ),
 }
 """Seeded days that have failed under rules version 10, reduced."""

@@ -52,9 +52,9 @@ def _is_mislabelled(run, instruction, trade):
     """Return whether an instruction has wrong labels that still matter after the upgrade.
 
     The upgrade cannot repair a side that needs marks. And a matched trade keeps its labels, so that a third party's fee
-    makes it need that party's consent to a part, and counts as price in its allocations.
+    makes it need that party's consent to a part or a cancellation, and counts as price in its allocations.
     """
-    if not (trade.parts or trade.allocations or (trade.needs_marks and role_of(instruction))):
+    if not (trade.parts or trade.allocations or trade.is_cancelled or (trade.needs_marks and role_of(instruction))):
         return False
     marked, role = replace(trade, is_marked=True), role_of(instruction)
     stated = sides_of(marked, role, NEWEST_RULES) if role else [report_of(marked, NEWEST_RULES)]
