@@ -71,8 +71,8 @@ class _Terms:
         """The amounts of the principal legs, if some legs have the same accounts and asset."""
         if len(dict(legs + added)) < len(legs + added) and row and has_defined_price(block.after, row):
             stored = legs_of(block.after, identifier)
-            for leg in principal_legs(stored):
-                self._prices.setdefault(Delivery(leg.giver, leg.taker, leg.asset), []).append(leg.amount)
+            for each in principal_legs(stored):
+                self._prices.setdefault(Delivery(each.giver, each.taker, each.asset), []).append(each.amount)
             legs = [legs[at] for at, _ in in_settlement_order(stored)]
         legs += added
         self.references: dict[bytes, tuple[str, str]] = {}
