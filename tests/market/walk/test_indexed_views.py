@@ -88,8 +88,12 @@ def test_views_answer_the_same_without_indexes_on_a_state_from_a_snapshot(earlie
 def test_every_state_has_tasks_and_summaries_of_its_records():
     walker = Walker.on("pos", SeededDice.of(28), Tally(), 0, is_fast=True)
     stage, summarised = walker.stage, set()
+    expected = {"vote", "offering", "action", "order", "sale", "posting", "offer", "repo", "contract"}
+    expected |= {"escrow", "payment", "obligation"}
     with cached_rows():
-        for _ in range(12):
+        for number in range(40):
+            if number >= 12 and summarised >= expected:
+                break
             for _ in range(15):
                 walker.fill()
             assert all(pack(answer(stage, stage.version, "tasks", account(name))) for name in ROLES)
@@ -97,5 +101,4 @@ def test_every_state_has_tasks_and_summaries_of_its_records():
                 records = tuple(at[len(kind.prefix) :][:32] for at, _ in stage.books.rows(kind.row))[:50]
                 if records and answer(stage, stage.version, "record_summaries", records).lines:
                     summarised.add(name)
-    assert summarised >= {"vote", "offering", "action", "order", "sale", "posting", "offer", "repo", "contract"}
-    assert summarised >= {"escrow", "payment", "obligation"}
+    assert summarised >= expected
