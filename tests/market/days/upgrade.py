@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.instructions import LegLabel
-from tests.market.days.day import REQUESTS, WRONG_SIDE
+from tests.market.days.day import CASH_UNIT, CLEARER, HOLDS, REQUESTS, TO_AGENT, WRONG_SIDE
 from tests.market.days.market import ACCOUNTS, report_id, report_of, role_of, sides_of, wrong_side_of
 
 
@@ -23,6 +23,8 @@ def _wrong_decisions(run):
             yield "a charge and a price were confused"
         for identifier, (_, trade) in clerk.reports.items():
             line = _line(run, identifier)
+            if _is_out_of_reach(trade):
+                yield "a clearing firm's fee was added to the price for an agent"
             if line.processing == "rejected":
                 yield "a report was rejected"
             elif line.matching == "matched" and run.status(identifier).trade == identifier:
@@ -33,6 +35,8 @@ def _wrong_decisions(run):
                 yield from _wrong_links(run, clerk, side, trade, status)
             elif status.state == "cancelled" and trade.incident in REQUESTS:
                 yield "a request to cancel ended a side that should have been linked"
+            elif _has_missed_its_hold(run, side, trade):
+                yield "a trade settled without the hold of its side"
     for trade in run.day.trades:
         if len(instructions[trade.terms]) > len(run.day.equals_of(trade)):
             yield "a trade was made twice"
@@ -42,6 +46,9 @@ def _wrong_decisions(run):
 
 def _wrong_links(run, clerk, side, trade, status):
     role = role_of(side)
+    if status.state == "matched" and trade.route == TO_AGENT and trade.rounding:
+        if run.view("firm_trade", side.id, b"", 0).amount.agreed % CASH_UNIT:
+            yield "a pair took the buyer's amount"
     if status.state == "linked" and status.trade not in clerk.reports:
         yield "a side took an allocation"
     elif status.state == "linked" and clerk.reports[status.trade][1].account(role) != trade.account(role):
@@ -61,6 +68,23 @@ def _is_mislabelled(run, instruction, trade):
     labels = next(each.labels for each in stated if each.id == instruction.id)
     charges = tuple(number for number, label in enumerate(labels) if label is LegLabel.CHARGE)
     return run.view("instruction_charges", instruction.id).positions != charges
+
+
+def _is_out_of_reach(trade):
+    """Return whether a side cannot find a report of version 9 by its terms, even after the upgrade.
+
+    The report is listed under the sum of the price and a fee that the side does not know. Only its reference finds it.
+    """
+    is_billed = any(charge.paid_by == CLEARER for charge in trade.charges)
+    return trade.route == TO_AGENT and is_billed and not all(side.has_reference for side in trade.sides.values())
+
+
+def _has_missed_its_hold(run, side, trade):
+    """Return whether a held side is still not linked, although all reports of its terms have settled."""
+    if trade.incident not in HOLDS or role_of(side) != trade.actor or not trade.venue:
+        return False
+    reports = [report_id(each) for each in run.day.equals_of(trade) if each.venue == trade.venue]
+    return all(each in run.instructions and _line(run, each).settlement == "settled" for each in reports)
 
 
 def _has_left_its_hold(run, trade):
