@@ -145,7 +145,7 @@ class Trade(Printed):
     @property
     def is_guaranteed(self):
         """Whether the central counterparty performs if one of the two members does not."""
-        return self.market == "CCP" and {self.seller, self.buyer} <= set(FIRMS)
+        return self.market == "CCP" and {self.seller, self.buyer} <= set(FIRMS) and self.route != TO_AGENT
 
     @property
     def needs_marks(self):

@@ -84,6 +84,10 @@ EARLIER_FINDINGS = {
         "story",
         [replace(PARTLY_DELIVERED, route=TO_AGENT)],
     ),
+    "the central counterparty pays no agent for a sale that is held": (
+        "books",
+        [Trade(1, "a", "b", PRECISE, PRECISE, "sse", market="CCP", route=TO_AGENT, incident=HOLD_KEPT)],
+    ),
     "the seller exports the price that a dealing venue pays it": (
         "story",
         [Trade(1, "a/1", "b", PRECISE, PRECISE, "sse", route=THROUGH_VENUE)],

@@ -33,6 +33,7 @@ from p2pledger.market.features.settlement.rows import (
     Situation,
     TradeId,
     affirmation_key,
+    has_defined_price,
     leg_key,
     put_instruction,
     reference_of_side,
@@ -92,7 +93,20 @@ def has_guarantee(books: Books, market: MarketRow, trade: PrincipalTrade) -> boo
     agreed = agreed_legs(books, trade.identifier, trade.row) or trade.legs
     if len(trade.legs) > MAX_NETTED_LEGS or not is_guaranteed(books, market, agreed):
         return False
+    if has_defined_price(books, trade.row) and _pays_an_agent(books, agreed):
+        return False
     return not has_split_price(books, trade.row, agreed)
+
+
+def _pays_an_agent(books: Books, legs: Sequence[LegRow]) -> bool:
+    """Return whether a firm receives some of the price, and delivers nothing.
+
+    Its novated side would be a free payment, which the central counterparty makes although the seller fails.
+    """
+    principal = principal_legs(legs)
+    delivering = {holder_of(books, leg.giver) for leg in principal}
+    payments = (leg for leg in principal if require_asset(books, leg.asset).kind is AssetKind.MONEY)
+    return any(holder_of(books, leg.taker) not in delivering for leg in payments)
 
 
 def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:
