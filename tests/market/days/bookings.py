@@ -78,15 +78,12 @@ def expected_facts(day, booking, *, is_closing):
         status = "partly_settled" if settled else "open"
     was_open_overnight = (trade.settlement_day or status == "open") and not trade.is_cancelled
     factor = 2 if is_closing and was_open_overnight and trade.security == day.split else 1
-    # A trade that was replaced before the split keeps its units. Only its pieces have the new ones.
-    was_novated = trade.is_guaranteed and trade.incident == HOLD_KEPT and not trade.settlement_day
-    moved, factor = settled * factor, 1 if was_novated or (trade.allocations and not booking.is_allocation) else factor
     facts = {
         "counterparty": firm_of(trade.account(other_role(role))),
         "delivers": role == "seller",
         "quantity": booking.quantity * factor,
         "settled quantity": settled * factor,
-        "moved quantity": moved,
+        "moved quantity": settled * factor,
         "open quantity": 0 if has_ended else (booking.quantity - settled) * factor,
         "amount": _price(booking, booking.quantity),
         "settled amount": _price(booking, settled) if settled else 0,

@@ -10,9 +10,11 @@ from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Cancel, Leg, LockInstruction, SetHold
 from p2pledger.primitives.market.netting import side_id
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.responses.firm_trade import FirmTrade, TradeLine, total_of
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
+from tests.market.features.settlement import fails
 from tests.market.features.settlement.firm_views import (
     NAMES,
     allocate,
@@ -29,10 +31,10 @@ from tests.market.features.settlement.firm_views import (
     side,
     view,
 )
-from tests.market.market_world import BOND, CASH, SHARE
+from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.reading.queries import asked
 from tests.market.small_market import key
-from tests.market.trading import TODAY
+from tests.market.trading import TODAY, at
 
 
 def hold(world, trade, name, on=True):
@@ -214,6 +216,41 @@ def test_a_block_keeps_the_charges_of_its_parts():
     assert lines(found.charges) == [("b", "sse", 20, 20, 0), ("b/1", "sse", 40, 0, 40), ("b/2", "sse", 20, 0, 20)]
     assert [(x.kind, x.number) for x in found.pieces] == [("part", 1), ("allocation", 2), ("allocation", 3)]
     assert figures(found.quantity) == (40, 10, 30)
+
+
+def split_tonight(world, asset):
+    terms = ReorganisationKind.SPLIT, asset, TODAY, (Outturn(asset, 2 * 10**8, 1),)
+    world.do(AnnounceReorganisation(account("issuer"), bytes(16), *terms), "issuer", "csdc")
+    fails.run(world, at(TODAY + 1, 1))
+
+
+@pytest.mark.parametrize(("rules_version", "quantity"), [(9, (40, None, 30)), (10, (80, 60, 20))])
+def test_a_block_follows_a_split_of_its_open_allocation(rules_version, quantity):
+    """A part and one allocation have settled before the split."""
+    world = market(rules_version)
+    trade = report(world, *sale("a", "b", cash=4_000))
+    allow_parts(world, "a", "b")
+    settle_part(world, trade, 10)
+    allocate(world, trade, "b", ("b/1", 20), ("b/2", 10))
+    hold(world, part_id(trade, 3), "a")
+    run(world)
+    split_tonight(world, BOND)
+    for name in "ab":
+        found = view(world, trade, name)
+        assert (found.status, figures(found.quantity)) == ("partly_settled", quantity)
+        assert figures(found.amount) == (4_000, 3_000, 1_000) or rules_version == 9
+        assert [(NAMES[each.giver], NAMES[each.taker]) for each in found.deliveries] == [("a", "b")]
+
+
+def test_a_novated_trade_follows_a_split_for_the_firm_whose_side_is_open():
+    world, legs = market(), (Leg(ACCOUNTS["c"], ACCOUNTS["b"], SHARE, 5), pay("b", "c", 500_000), pay("c", "sse", 4))
+    trade = report(world, *legs, calendar="CCP")
+    run(world)
+    split_tonight(world, SHARE)
+    seller, buyer = (view(world, trade, name) for name in "cb")
+    assert story(seller) == ("V-9", "failing", (10, 0, 10), (500_000, 0, 500_000))
+    assert (lines(seller.deliveries), lines(seller.charges)) == ([("c", "b", 10, 0, 10)], [("c", "sse", 4, 0, 4)])
+    assert story(buyer) == ("V-9", "settled", (5, 5, 0), (500_000, 500_000, 0))
 
 
 def test_after_a_novation_each_firm_has_its_own_outcome():

@@ -3,8 +3,9 @@
 An open or cancelled instruction's legs are the amounts that have not moved, and each successor's legs derive from its
 original's by position. So the unsettled amounts are traced back to the legs of the trade, exactly.
 
-A successor that was later transformed has different legs. Its original's amounts are then known only if all of them
-have settled, or none.
+A successor that was later transformed has different legs. The trade's principal legs are then the sum of its
+successors', in the new units. A trade from before rules version 10 keeps its own, as stored exports have them. Its
+amounts are then known only if all of them have settled, or none.
 
 A side can retire while its original stays. If that happened before the index begins, the side is *missing*: any amount
 of it may have settled. A status or an amount is then given only if it holds for every outcome of that side.
@@ -12,18 +13,21 @@ of it may have settled. A status or an amount is then given only if it holds for
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial, reduce
+from operator import or_
 from typing import Final, NamedTuple, Protocol
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.charges import principal_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, legs_of
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement, has_defined_price, legs_of
 from p2pledger.market.features.settlement.trade.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.views.successors import (
     Found,
     agreed_legs,
     cuts_of,
+    in_units_at,
     is_allocated,
     replacements_of,
 )
@@ -137,6 +141,8 @@ class _Side(NamedTuple):
 
 
 _NOTHING: Final = _Rest(0, 0)
+_Totals = Counter[tuple[bytes, bytes, bytes, bool]]
+"""Amounts by ``_route``."""
 
 
 def fulfilment_of(source: TradeSource, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
@@ -147,7 +153,11 @@ def fulfilment_of(source: TradeSource, trade: Found, height: int, visibility: Vi
     if trade.height != height:
         trade = source.latest(trade.key, trade.height, height) or trade
     if trade.row.rule == NOVATED or trade.books.read(Pieces.table, Pieces.key(trade.key)) is not None:
-        return _of_split_trade(source, trade, height, visibility)
+        done = _of_split_trade(source, trade, height, visibility)
+        is_outdated = any(each.row.transformed_ms > trade.row.transformed_ms for each in done.pieces)
+        if is_outdated and done.is_complete and has_defined_price(trade.books, trade.row):
+            return _in_new_units(source, done, height, visibility)
+        return done
     legs, is_settled = legs_of(trade.books, trade.key), trade.row.final.height
     return Fulfilment(trade, legs, [leg.amount if is_settled else 0 for leg in legs], [trade], False, True)
 
@@ -211,6 +221,75 @@ def _of_split_trade(source: TradeSource, trade: Found, height: int, visibility: 
         rests = [(leg, left[_route(leg)]) for leg in agreed_legs(trade.books, trade.key)]
     settled, still_open = [rest.settled_of(leg) for leg, rest in rests], [rest.open for _, rest in rests]
     return Fulfilment(trade, [leg for leg, _ in rests], settled, pieces, has_parts, is_complete, replaced, still_open)
+
+
+def _in_new_units(source: TradeSource, done: Fulfilment, height: int, visibility: Visibility) -> Fulfilment:
+    """Restate the principal legs of a replaced trade from its successors, some of which have been transformed."""
+    whole, newest = done.trade, _last_transformed(done)
+    rest = principal_legs(legs_of(whole.books, whole.key))
+
+    def converted(row: InstructionRow, amounts: Iterable[tuple[LegRow, int | None]]) -> _Totals:
+        totals = _Totals()
+        for leg, amount in (each for each in amounts if not each[0].is_charge):
+            for asset, units in in_units_at(
+                newest.books, row, leg.asset, amount or 0, newest.row.transformed_ms
+            ).items():
+                totals[leg.giver, leg.taker, asset, False] += units
+        return totals
+
+    def share_of(successor: Found, as_in_whole: Callable[[LegRow], LegRow]) -> list[_Totals]:
+        """Return a successor's agreed, unsettled and open amounts, between the accounts of the whole trade."""
+        own = fulfilment_of(source, successor, height, visibility)
+        legs, row = list(map(as_in_whole, own.legs)), _last_transformed(own).row
+        agreed, settled, still_open = (
+            converted(row, zip(legs, each, strict=True))
+            for each in ([leg.amount for leg in legs], own.settled, own.open)
+        )
+        return [agreed, agreed - settled, still_open]
+
+    if whole.row.rule == NOVATED:  # Its sides state the same amounts, so the least settled one counts.
+        sides = _shown_sides(source, whole, height, visibility)
+        shares = [share_of(side.found, partial(_before_novation, rest, side.account)) for side in sides if side.found]
+        agreed, unsettled, still_open = (reduce(or_, each) for each in zip(*shares, strict=True))
+    else:
+        cuts, allocations = cuts_of(whole), _allocations(source, whole, height)
+        moves = (partial(_before_allocation, each.account, cuts.allocated_by) for each in cuts.shares)
+        shares = [share_of(*each) for each in zip(allocations, moves, strict=True)]
+        agreed, unsettled, still_open = (sum(each, _Totals()) for each in zip(*shares, strict=True))
+    in_parts = Counter({_route(leg): leg.amount for leg in principal_legs(agreed_legs(whole.books, whole.key))})
+    for leg in rest:
+        in_parts[_route(leg)] -= leg.amount
+    agreed += converted(whole.row, ((leg, leg.amount) for leg in _legs_in(+in_parts)))
+
+    charges = [at for at, leg in enumerate(done.legs) if leg.is_charge]
+    return done._replace(
+        legs=_legs_in(agreed) + [done.legs[at] for at in charges],
+        settled=[*(agreed[route] - unsettled[route] for route in agreed), *(done.settled[at] for at in charges)],
+        open_rests=[still_open[route] for route in agreed] + [done.open[at] for at in charges],
+    )
+
+
+def _legs_in(totals: _Totals) -> list[LegRow]:
+    return [
+        LegRow(giver, taker, asset, amount, is_charge) for (giver, taker, asset, is_charge), amount in totals.items()
+    ]
+
+
+def _last_transformed(done: Fulfilment) -> Found:
+    return max((done.trade, *done.pieces), key=lambda each: each.row.transformed_ms)
+
+
+def _before_allocation(account: bytes, block_account: bytes, leg: LegRow) -> LegRow:
+    giver, taker = (block_account if end == account else end for end in (leg.giver, leg.taker))
+    return replace(leg, giver=giver, taker=taker)
+
+
+def _before_novation(legs: Sequence[LegRow], account: bytes, leg: LegRow) -> LegRow:
+    """Return a leg of an account's novated side with the account that the central counterparty has replaced."""
+    is_given = leg.giver == account
+    alike = [each for each in legs if (each.giver if is_given else each.taker) == account]
+    original = next((each for each in alike if each.asset == leg.asset), alike[0] if alike else leg)
+    return replace(leg, giver=original.giver, taker=original.taker)
 
 
 def _route(leg: LegRow) -> tuple[bytes, bytes, bytes, bool]:

@@ -125,18 +125,22 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
     whole = require_instruction(books, identifier)
     for part, legs in _shares_of(books, identifier, whole, cut):
         for leg in legs:
-            present = Counter({leg.asset: leg.amount})
-            if part.transformed_ms != whole.transformed_ms:
-                since_ms = max(part.transformed_ms, part.entry.time_ms)
-                for record_ms, bonus in bonuses_since(books, leg.asset, since_ms):
-                    since_ms = record_ms if bonus.is_ex_on(whole.trade_day) else since_ms
-                present = outturn_since(books, leg.asset, leg.amount, since_ms, whole.transformed_ms)
-            for asset, amount in present.items():
+            for asset, amount in in_units_at(books, part, leg.asset, leg.amount, whole.transformed_ms).items():
                 amounts[leg.giver, leg.taker, asset, leg.is_charge] += amount
     return [
         LegRow(deliverer, receiver, asset, amount, is_charge)
         for (deliverer, receiver, asset, is_charge), amount in amounts.items()
     ]
+
+
+def in_units_at(books: Books, row: InstructionRow, asset: bytes, amount: int, transformed_ms: int) -> Counter[bytes]:
+    """Return what an amount in an instruction's units is in those of a related one, which was transformed later."""
+    if row.transformed_ms == transformed_ms:
+        return Counter({asset: amount})
+    since_ms = max(row.transformed_ms, row.entry.time_ms)
+    for record_ms, bonus in bonuses_since(books, asset, since_ms):
+        since_ms = record_ms if bonus.is_ex_on(row.trade_day) else since_ms
+    return outturn_since(books, asset, amount, since_ms, transformed_ms)
 
 
 def _shares_of(
