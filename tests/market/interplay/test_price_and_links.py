@@ -132,6 +132,19 @@ def test_a_marked_report_repeats_an_earlier_one_whose_labels_were_inferred(payme
     assert bought(world) == 7
 
 
+# Guarantees
+
+
+@pytest.mark.parametrize(
+    ("payee", "moved"),
+    [("a/1", {}), ("a", {"b": -700, "b shares": 7, "dealer": 700, "dealer shares": -7})],
+)
+def test_the_central_counterparty_pays_no_other_account_of_a_seller_that_holds(payee, moved):
+    world, made = priced.founded(), priced.report(f"a>b 7 shares, b>{payee} 700", calendar="CCP")
+    send(world, made, SetHold(made.id, ACCOUNTS["a"], True))
+    assert priced.settled(world) == moved
+
+
 # Closed networks
 
 

@@ -99,14 +99,15 @@ def has_guarantee(books: Books, market: MarketRow, trade: PrincipalTrade) -> boo
 
 
 def _pays_an_agent(books: Books, legs: Sequence[LegRow]) -> bool:
-    """Return whether a firm receives some of the price, and delivers nothing.
+    """Return whether an account receives some of the price, and delivers nothing.
 
-    Its novated side would be a free payment, which the central counterparty makes although the seller fails.
+    Its novated side would be a free payment, which the central counterparty makes although the seller fails. Each
+    account gets its own side, so this holds for another account of the seller's firm too.
     """
     principal = principal_legs(legs)
-    delivering = {holder_of(books, leg.giver) for leg in principal}
+    delivering = {leg.giver for leg in principal}
     payments = (leg for leg in principal if require_asset(books, leg.asset).kind is AssetKind.MONEY)
-    return any(holder_of(books, leg.taker) not in delivering for leg in payments)
+    return any(leg.taker not in delivering for leg in payments)
 
 
 def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) -> Iterator[FormerLeg]:
