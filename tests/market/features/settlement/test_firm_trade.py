@@ -218,6 +218,17 @@ def test_a_block_keeps_the_charges_of_its_parts():
     assert figures(found.quantity) == (40, 10, 30)
 
 
+def test_a_charge_counts_once_after_a_part_and_a_nested_allocation():
+    world = market()
+    trade = report(world, *sale("a", "b", cash=4_000), pay("b", "sse", 8))
+    allow_parts(world, "a", "b")
+    settle_part(world, trade, 10)
+    allocate(world, trade, "b", ("b/1", 20), ("b/2", 10))
+    allocate(world, part_id(trade, 2), "b/1", ("b/1", 10), ("b/3", 10))
+    charges = {payer: agreed for payer, _, agreed, _, _ in lines(view(world, trade, "b").charges)}
+    assert charges == {"b": 2, "b/1": 2, "b/2": 2, "b/3": 2}
+
+
 def split_tonight(world, asset):
     terms = ReorganisationKind.SPLIT, asset, TODAY, (Outturn(asset, 2 * 10**8, 1),)
     world.do(AnnounceReorganisation(account("issuer"), bytes(16), *terms), "issuer", "csdc")
@@ -251,6 +262,17 @@ def test_a_novated_trade_follows_a_split_for_the_firm_whose_side_is_open():
     assert story(seller) == ("V-9", "failing", (10, 0, 10), (500_000, 0, 500_000))
     assert (lines(seller.deliveries), lines(seller.charges)) == ([("c", "b", 10, 0, 10)], [("c", "sse", 4, 0, 4)])
     assert story(buyer) == ("V-9", "settled", (5, 5, 0), (500_000, 500_000, 0))
+
+
+def test_a_novated_sale_to_two_buyers_keeps_both_after_a_split():
+    world = market()
+    deliveries = Leg(ACCOUNTS["c"], ACCOUNTS["b"], SHARE, 10), Leg(ACCOUNTS["c"], ACCOUNTS["a"], SHARE, 4)
+    trade = report(world, *deliveries, pay("b", "c", 100_000), pay("a", "c", 40_000), calendar="CCP")
+    run(world)
+    split_tonight(world, SHARE)
+    seller = view(world, trade, "c")
+    assert lines(seller.deliveries) == [("c", "b", 10, 0, 10), ("c", "a", 4, 0, 4)]
+    assert lines(seller.price) == [("b", "c", 100_000, 0, 100_000), ("a", "c", 40_000, 0, 40_000)]
 
 
 def test_after_a_novation_each_firm_has_its_own_outcome():

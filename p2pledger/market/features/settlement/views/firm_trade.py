@@ -262,7 +262,7 @@ class _View:
         added = visible_added_charges(self._read.scope, found.books, found.key, found.row)
         has_stored_labels = bool(charges_of(done.legs) or added)  # Earlier rules novate a fee as they do the price.
         if is_allocated(found) or (found.row.situation is Situation.NOVATED and has_stored_labels):
-            return self._charges_of_replaced(found, [*(each.leg for each in own), *added])
+            return self._charges_of_replaced(done, [*(each.leg for each in own), *added])
         return [*own, *(self._added_charge(done, amounts, leg) for leg in added)]
 
     def _added_charge(self, done: Fulfilment, amounts: Sequence[_Amounts], charge: LegRow) -> _Amounts:
@@ -275,14 +275,17 @@ class _View:
         due = None if delivery.settled is None else charge.amount * delivery.settled // max(delivery.leg.amount, 1)
         return _Amounts(charge, due, 0)
 
-    def _charges_of_replaced(self, whole: Found, stated: Sequence[LegRow]) -> list[_Amounts]:
+    def _charges_of_replaced(self, done: Fulfilment, stated: Sequence[LegRow]) -> list[_Amounts]:
         """Return the charges that allocations or novated sides have taken over. The rest has fallen due before."""
-        cuts = cuts_of(whole)
+        whole, cuts = done.trade, cuts_of(done.trade)
         successors = (self._state.latest(key, 0, whole.height) for key in replacements_of(whole))
         shares = [each for found in successors if found for each in self.charges(self.fulfilment(found))]
         if cuts.allocations and not cuts.parts:
             return shares
-        block_accounts = {allocation.account: cuts.allocated_by for allocation in cuts.shares}
+        block_accounts: dict[bytes, bytes] = {}
+        for each in map(cuts_of, done.replaced):  # An allocation may have been allocated again.
+            block_account = block_accounts.get(each.allocated_by, each.allocated_by)
+            block_accounts |= {allocation.account: block_account for allocation in each.shares}
         rest = Counter[tuple[bytes, bytes, bytes]]()
         for leg in stated:
             rest[leg.giver, leg.taker, leg.asset] += leg.amount

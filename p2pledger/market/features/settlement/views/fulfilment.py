@@ -4,8 +4,8 @@ An open or cancelled instruction's legs are the amounts that have not moved, and
 original's by position. So the unsettled amounts are traced back to the legs of the trade, exactly.
 
 A successor that was later transformed has different legs. The trade's principal legs are then the sum of its
-successors', in the new units. A trade from before rules version 10 keeps its own, as stored exports have them. Its
-amounts are then known only if all of them have settled, or none.
+successors', in the new units. A trade from before rules version 10 keeps its own, as stored exports have them. So does
+one whose sides cannot be traced back. Its amounts are then known only if all of them have settled, or none.
 
 A side can retire while its original stays. If that happened before the index begins, the side is *missing*: any amount
 of it may have settled. A status or an amount is then given only if it holds for every outcome of that side.
@@ -155,7 +155,7 @@ def fulfilment_of(source: TradeSource, trade: Found, height: int, visibility: Vi
     if trade.row.rule == NOVATED or trade.books.read(Pieces.table, Pieces.key(trade.key)) is not None:
         done = _of_split_trade(source, trade, height, visibility)
         is_outdated = any(each.row.transformed_ms > trade.row.transformed_ms for each in done.pieces)
-        if is_outdated and done.is_complete and has_defined_price(trade.books, trade.row):
+        if is_outdated and done.is_complete and has_defined_price(trade.books, trade.row) and _is_traceable(done):
             return _in_new_units(source, done, height, visibility)
         return done
     legs, is_settled = legs_of(trade.books, trade.key), trade.row.final.height
@@ -221,6 +221,18 @@ def _of_split_trade(source: TradeSource, trade: Found, height: int, visibility: 
         rests = [(leg, left[_route(leg)]) for leg in agreed_legs(trade.books, trade.key)]
     settled, still_open = [rest.settled_of(leg) for leg, rest in rests], [rest.open for _, rest in rests]
     return Fulfilment(trade, [leg for leg, _ in rests], settled, pieces, has_parts, is_complete, replaced, still_open)
+
+
+def _is_traceable(done: Fulfilment) -> bool:
+    """Return whether each account of a novated trade delivers to only one other, and receives from only one.
+
+    Otherwise a leg of a transformed side does not tell whom the central counterparty has replaced in it.
+    """
+    for whole in (each for each in done.replaced if each.row.rule == NOVATED):
+        routes = {(leg.giver, leg.taker) for leg in principal_legs(legs_of(whole.books, whole.key))}
+        if any(len(set(ends)) < len(routes) for ends in zip(*routes, strict=True)):
+            return False
+    return True
 
 
 def _in_new_units(source: TradeSource, done: Fulfilment, height: int, visibility: Visibility) -> Fulfilment:
