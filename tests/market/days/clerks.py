@@ -18,7 +18,12 @@ class Clerk:
         """The blocks that she has yet to allocate, by the identifier under which she knows each."""
         self.is_slow = False
         """Whether she leaves a report in doubt for tomorrow, if its trade needs no other step today."""
-        self._placed, self._cancelled = set(), set()
+        self._placed, self._cancelled, self._earlier = set(), set(), []
+
+    def note_upgrade(self):
+        """A side over the counter that version 9 has put in doubt stays so, until she states its place again."""
+        self._earlier = [key for key, (side, _) in self.sides.items() if side.otc and self._state(key) == "conflicting"]
+        self._placed.difference_update(self._earlier)
 
     def allocations(self):
         for identifier, trade in list(self.blocks.items()):
@@ -40,6 +45,7 @@ class Clerk:
     def answers(self, is_closing):
         """Yield her answers to doubts. At the close she also states the place of each side that still waits."""
         vague = [key for key, (side, _) in self.sides.items() if not (side.venue or side.otc or key in self._placed)]
+        vague += [key for key in self._earlier if key not in self._placed]
         reports = [key for key, (_, trade) in self.reports.items() if not (self.is_slow and _can_wait(trade))]
         states = {key: self._state(key) for key in (*vague, *reports)}
         # A task list is dear, so she reads it only if something is amiss.

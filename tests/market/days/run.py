@@ -129,6 +129,8 @@ class Run:
             self.world.rules_version = self._upgrade_to
             self.world.block()
             self.log.append(f"version {self._upgrade_to}:")
+            for clerk in self.clerks.values():
+                clerk.note_upgrade()
             if self._postponed:
                 self._wait_until(self.world.now_ms + MINUTE_MS)
                 self._send_messages(self._postponed)
