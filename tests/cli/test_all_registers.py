@@ -5,6 +5,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.primitives.names import asset_id
 
+pytestmark = pytest.mark.slow
 HERE, THERE, CASH = "DE0007164600@CSDC", "DE0007164600@CCDC", "CNY@ICBC"
 DIVIDEND = (
     f"asset action announce --by broker-8 --kind dividend --asset {HERE} --per 1 --money {CASH} "

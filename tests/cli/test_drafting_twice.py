@@ -12,10 +12,11 @@ from tests.client.api.market_calls import BOND, CASH, transfer_call
 from tests.cluster.loans import after, loan
 from tests.services.venues.files import directory_of
 
+pytestmark = pytest.mark.slow
 A, B = "broker-1", "broker-2"
 
 
-@pytest.fixture(scope="module", params=[10, pytest.param(9, marks=pytest.mark.slow)])
+@pytest.fixture(scope="module", params=[10, 9])
 def cluster(request):
     with sync.Cluster(1, seed=7, processes=False, index=False, rules=request.param) as running:
         yield running
@@ -220,7 +221,6 @@ def test_a_direct_trade_and_its_buyers_draft_settle_once(cluster, is_draft_first
         assert ledger.submit(draft).reason.title == "key_reused"
 
 
-@pytest.mark.slow
 def test_a_request_from_before_the_upgrade_is_still_compared(p2pledger):
     with sync.Cluster(1, seed=7, processes=False, index=False, rules=9) as cluster:
         cluster.ledger().request_approval([transfer_call()])
@@ -260,7 +260,6 @@ def test_two_firms_that_give_a_deal_one_key_settle_it_once(tmp_path, sellers_rou
         assert ledger.holdings(B)[BOND] == before + 10 * count
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("sellers_route", ["direct", "request"])
 def test_a_step_among_several_does_not_repeat_the_other_firms_deal(tmp_path, sellers_route):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
@@ -295,7 +294,6 @@ def test_a_request_with_a_key_refuses_a_deals_draft_without_one(tmp_path):
         assert ledger.holdings(B)[BOND] == before + 5
 
 
-@pytest.mark.slow
 def test_a_request_of_a_keyed_draft_and_a_payment_keeps_its_key(tmp_path):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
     fee = {"source": B, "target": "broker-3", "asset": CASH, "amount": 7}
@@ -307,7 +305,6 @@ def test_a_request_of_a_keyed_draft_and_a_payment_keeps_its_key(tmp_path):
         assert cluster.ledger().holdings("broker-3")[CASH] - before <= 7
 
 
-@pytest.mark.slow
 def test_a_requests_key_reaches_a_deals_draft_with_another_key(tmp_path):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}
     with sync.Cluster(1, seed=7, processes=False, index=False) as cluster:
@@ -319,7 +316,6 @@ def test_a_requests_key_reaches_a_deals_draft_with_another_key(tmp_path):
         assert ledger.holdings(B)[BOND] == before + 5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("keys", [(), ("A-1", "B-1")])
 def test_a_plain_trade_that_both_firms_draft_settles_once(tmp_path, keys):
     trade = {"seller": A, "buyer": B, "security": BOND, "quantity": 5, "price": f"9 {CASH}"}

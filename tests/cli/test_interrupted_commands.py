@@ -20,6 +20,7 @@ from tests.client.api.market_calls import BOND, CASH
 from tests.market.features.applications.files import write
 from tests.polling import wait_until
 
+pytestmark = pytest.mark.slow
 VAULT = """
 class App(Application):
     @transaction
@@ -97,7 +98,6 @@ def test_a_repeat_after_a_split_does_not_move_the_new_units(p2pledger):
         assert p2pledger(*words, "--once", "checked").code == 0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("route", ["approval", "application"])
 def test_a_repeat_with_an_automatic_key_notices_a_split_too(p2pledger, tmp_path, route):
     share, application = "DE0007164600@CSDC", write(tmp_path / "vault.py", VAULT)
@@ -156,7 +156,6 @@ def test_a_directory_without_room_for_records_uses_the_state_directory(cluster, 
     assert pay(40, "--once", "K", **nowhere)[1] == 80
 
 
-@pytest.mark.slow
 def test_commands_that_wait_side_by_side_are_two_payments_and_name_their_transactions(p2pledger):
     with sync.Cluster(2, seed=7, index=False) as cluster:
         first, second = cluster.nodes
@@ -231,7 +230,6 @@ def test_the_replacement_of_an_expired_transaction_survives_a_second_interruptio
     assert pay()[1] == 40
 
 
-@pytest.mark.slow
 def test_the_maximum_fee_rises_only_after_the_first_transaction_has_expired(p2pledger, monkeypatch):
     options = {"profile": "public", "engine": "dpos", "overrides": {"replay_window": 20, "least_fee": 2}}
     with sync.Cluster(["CSDC"], seed=7, processes=False, index=False, **options) as cluster:

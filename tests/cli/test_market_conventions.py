@@ -11,6 +11,7 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.schema.salts import public_salt_of
 from p2pledger.services.rscoin.party import key_named
 
+pytestmark = pytest.mark.slow
 BOND, CASH, EURO = "CND100000017@CSDC", "CNY@ICBC", "EUR@ICBC"
 BOOK = {
     "venue": "VENUE-A",

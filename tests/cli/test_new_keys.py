@@ -15,6 +15,7 @@ from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema.fields import SigningPolicy
 from tests.services.venues.files import directory_of
 
+pytestmark = pytest.mark.slow
 NEW = Keypair.from_seed(b"a key in a safe".ljust(32))
 REGULATORS = {"authority": "CSDC", "approver": "CCDC", "document": "5a" * 32}
 CHANGES = {

@@ -8,10 +8,11 @@ from p2pledger import Draft, InvalidInput, Keypair, accept_risk, sync
 from p2pledger.primitives.names import genesis_account_id
 from tests.client.api.market_calls import BOND, CASH, transfer_call
 
+pytestmark = pytest.mark.slow
 SHARE = "CNE100000007@CSDC"
 
 
-@pytest.fixture(scope="module", params=[10, pytest.param(9, marks=pytest.mark.slow)])
+@pytest.fixture(scope="module", params=[10, 9])
 def cluster(request):
     options = {"processes": False, "index": False, "start": "2030-06-04T09:00+00:00", "rules": request.param}
     with sync.Cluster(1, seed=7, **options) as running:

@@ -7,6 +7,7 @@ import pytest
 from p2pledger import InvalidInput, sync
 from tests.client.api.market_calls import BOND, CASH, transfer_call
 
+pytestmark = pytest.mark.slow
 SHARE = "DE0007164600@CSDC"
 
 

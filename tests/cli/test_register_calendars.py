@@ -12,6 +12,7 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.validation import Sandbox
 from tests.services.venues.files import directory_of
 
+pytestmark = pytest.mark.slow
 SHARE, ELSEWHERE, CASH = "DE0007164600@CSDC", "DE0007164600@CCDC", "CNY@ICBC"
 HOURS = {"opening_minute": "08:00", "settlement_minute": "12:00", "cut_off_minute": "17:00", "late": "move"}
 DIVIDEND = {"by": "broker-8", "kind": "dividend", "asset": SHARE, "per": 1, "money": CASH, "amount": "2.00"}

@@ -11,6 +11,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from tests.lab import registry
 from tests.market.features.applications.files import write
 
+pytestmark = pytest.mark.slow
 SHORT_VIEW = Parameters(view_timeout_ms=200)
 SMALL = """
 from p2pledger.application import Call
@@ -89,7 +90,6 @@ def test_a_running_network_needs_the_key_of_each_declared_member():
         workload_of(registry.Registry).use_network(["Office", "Farm", "Mill"], {}, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [registry.Registry, registry.Unmetered])
 def test_a_block_of_the_advised_size_takes_half_a_view_and_a_far_larger_one_does_not(kind):
     safe = find_safe_block(workload_of(kind), SHORT_VIEW)
@@ -99,7 +99,6 @@ def test_a_block_of_the_advised_size_takes_half_a_view_and_a_far_larger_one_does
     assert chain.execute_full_block(4 * safe.size_bytes).cpu_s > 0.1
 
 
-@pytest.mark.slow
 def test_the_budget_of_steps_and_block_work_count():
     heavy = find_safe_block(workload_of(registry.Heavy), SHORT_VIEW)
     [method] = heavy.methods

@@ -11,6 +11,7 @@ from p2pledger.application import Application, Context, Rejected, query, transac
 from p2pledger.cli.options import parse_holdings
 from p2pledger.validation import Sandbox
 
+pytestmark = pytest.mark.slow
 CASH = "EUR@BANK"
 MEMBERS = {"Farm": ["issuer", "broker"], "Silo": ["depository"]}
 
@@ -71,7 +72,6 @@ def test_a_wrong_payment_is_stated_in_the_assets_decimals(rules, missing, excess
             assert raised.value.detail == detail
 
 
-@pytest.mark.slow
 async def test_a_cluster_takes_the_same_members_and_holdings():
     holdings = parse_holdings([f"{CASH}=100.00", "USD@BANK=5"], "--holding")
     async with p2pledger.Cluster(1, application=Till, members=MEMBERS, holdings=holdings, processes=False) as cluster:

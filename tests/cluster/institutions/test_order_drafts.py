@@ -11,6 +11,7 @@ from tests.cluster.institutions.market import CASH, Market, market_in
 from tests.cluster.institutions.regulated import found
 from tests.services.web.conftest import bearer, served
 
+pytestmark = pytest.mark.slow
 REGULATORS = ("--authority", "FSA", "--approver", "Court")
 FREEZE = ("account", "orders", "issue", *REGULATORS, "--power", "freeze")
 
@@ -156,7 +157,6 @@ def test_a_regulators_custodian_can_read_the_order_against_it(closed: Market) ->
     assert "party Elm" in " ".join(each["sentence"] for each in closed.at("Elm", "party", "tasks", "Court")["lines"])
 
 
-@pytest.mark.slow
 def test_the_successor_of_an_expelled_custodian_can_read_the_order_against_it(market: Market, tmp_path) -> None:
     put_court_in_custody(found(market, "--access", "restricted"))
     changes = '{ do = "expel_member", member = "Elm" }, { do = "name_successor", member = "Elm", successor = "Birch" }'
@@ -176,7 +176,6 @@ def test_the_successor_of_an_expelled_custodian_can_read_the_order_against_it(ma
     assert any("party Birch" in each["sentence"] for each in market.at("Birch", "party", "tasks", "Court")["lines"])
 
 
-@pytest.mark.slow
 def test_an_open_network_refuses_posting_and_a_file_stays_private(market: Market, tmp_path) -> None:
     found(market, "--access", "open")
     with served(market.folder("A")) as web:
