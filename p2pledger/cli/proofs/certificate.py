@@ -81,9 +81,7 @@ def checked[Found](path: Path, check: Callable[[bytes], Found], schema: str, as_
         raise SystemExit(1) from None
 
 
-def check_file(
-    path: Path, genesis_hash: TrustedGenesis, *, as_json: bool, schema: str = "p2pledger.verify.certificate/1"
-) -> None:
+def check_file(path: Path, genesis_hash: TrustedGenesis, schema: str, *, as_json: bool) -> None:
     """Print what a file proves. If it is invalid, print the reason and exit with code 1."""
     from p2pledger.engine.ledger.finality import check_finality
 

@@ -183,7 +183,7 @@ def verify_proof(
     if amount and subject != "holding":
         raise InvalidInput(f"{path} proves a {subject}, not a holding", hint="Leave out --amount", code="usage")
     if subject == "block":
-        check_file(path, known, as_json=as_json, schema="p2pledger.proof.verify/1")
+        check_file(path, known, "p2pledger.proof.verify/1", as_json=as_json)
         return
     if subject == "record":
         proved = checked(path, lambda data: check_record(data, known), "p2pledger.proof.verify/1", as_json)

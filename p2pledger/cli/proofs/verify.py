@@ -68,7 +68,8 @@ def verify(
     if certificate is not None:
         from p2pledger.cli.proofs.certificate import check_file
 
-        check_file(certificate, known_genesis(genesis_hash, directory, accept_block), as_json=as_json)
+        known = known_genesis(genesis_hash, directory, accept_block)
+        check_file(certificate, known, "p2pledger.verify.certificate/1", as_json=as_json)
         return
     if accept_block:
         raise InvalidInput("--accept-block needs --certificate or --export", code="usage")
