@@ -1,7 +1,7 @@
 """A firm's clerk decides from her own books, her task list and the states of her firm's instructions."""
 
 from p2pledger.primitives.market.instructions import Affirm, Cancel, CorrectInstruction
-from tests.market.days.day import firm_of
+from tests.market.days.day import ROLES, firm_of
 from tests.market.days.market import ACCOUNTS, allocation_of, place_of, role_of, sides_of
 
 _MATCHING_TASKS = ("affirm", "compare", "cancel", "correct_instruction")
@@ -72,16 +72,17 @@ class Clerk:
         """A report repeats a pair if more of her equal venue trades are paired than have got their reports.
 
         A side with the venue's reference gets its report without her help, so she does not count it. In a cross, she
-        counts the sales, and answers for both accounts.
+        answers for both accounts, so the report is a repeat only if her sales and her purchases both say so.
         """
         _, trade = self.reports[key]
         paired = [
             side
             for side, booked in self.sides.values()
             if (booked.terms, booked.venue) == (trade.terms, trade.venue) and not side.reference
-            if side.by != ACCOUNTS[trade.buyer] or not trade.is_cross
             if self._state(side.id) == "matched"
         ]
+        if trade.is_cross:
+            paired = min(([side for side in paired if role_of(side) == role] for role in ROLES), key=len)
         merged = [each for each in self._cancelled if self.reports[each][1].terms == trade.terms]
         if len(paired) > sum(self.run.status(each).trade != each for each in merged):
             self._cancelled.add(key)
