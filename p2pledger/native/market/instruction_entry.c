@@ -314,6 +314,17 @@ static int count_charges(const struct p2l_leg *legs, int count)
     return charges;
 }
 
+/* Whether a principal leg may have an end that is neither of the two firms: has_agents_price in labels.py. */
+static int may_have_agent(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_leg *legs, int count)
+{
+    for (int i = 0; i < count; i++) {
+        const int giver = p2l_trade_key_bit(key, state, legs[i].deliverer), taker = p2l_trade_key_bit(key, state, legs[i].receiver);
+        if (!legs[i].is_charge && (giver <= 0 || taker <= 0 || giver == taker))
+            return 1;
+    }
+    return 0;
+}
+
 /* Whether one of two classes may list a trade under the second key of sought_terms in trade_keys.py. */
 static int may_equal_earlier_trade(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_instruction *row,
                                    const struct p2l_leg *legs, const uint64_t *kinds, int count, int class, int other_class)
@@ -329,8 +340,11 @@ static int may_equal_earlier_trade(const struct p2l_state *state, const struct p
         inferred[i] = legs[i];
         inferred[i].is_charge = 0;
     }
-    return !p2l_charges_infer(state, inferred, kinds, count, venue) || !p2l_terms_key_make(&terms, key, state, row, inferred, count) ||
-           p2l_terms_key_may_reach(&terms, state, class) || (other_class != class && p2l_terms_key_may_reach(&terms, state, other_class));
+    if (!p2l_charges_infer(state, inferred, kinds, count, venue) || !p2l_terms_key_make(&terms, key, state, row, inferred, count))
+        return 1;
+    if (is_side(row) && !row->is_otc && may_have_agent(state, key, legs, count))
+        terms.tolerance = UINT64_MAX; /* _trade_with_inferred_price in decision.py */
+    return p2l_terms_key_may_reach(&terms, state, class) || (other_class != class && p2l_terms_key_may_reach(&terms, state, other_class));
 }
 
 /* Whether a side has the terms of a venue's trade or an allocation that its firm has not booked, or that is unknown. */

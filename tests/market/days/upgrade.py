@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.instructions import LegLabel
+from p2pledger.primitives.responses.matching import NOVATED
 from tests.market.days.day import CASH_UNIT, CLEARER, HOLDS, REQUESTS, TO_AGENT, WRONG_SIDE
 from tests.market.days.market import ACCOUNTS, report_id, report_of, role_of, sides_of, wrong_side_of
 
@@ -24,7 +25,11 @@ def _wrong_decisions(run):
         for identifier, (_, trade) in clerk.reports.items():
             line = _line(run, identifier)
             if _is_out_of_reach(trade):
-                yield "a clearing firm's fee was added to the price for an agent"
+                yield "a third account's fee was added to the price for an agent"
+            if _has_two_payers(trade) and run.status(identifier).trade not in (b"", identifier):
+                yield "a report was linked although two payers of one firm shared a charge"
+            if trade.route == TO_AGENT and line.rule == NOVATED:
+                yield "the central counterparty paid an agent"
             if line.processing == "rejected":
                 yield "a report was rejected"
             elif line.matching == "matched" and run.status(identifier).trade == identifier:
@@ -32,6 +37,8 @@ def _wrong_decisions(run):
         for identifier, (side, trade) in clerk.sides.items():
             if (status := run.status(identifier)).state in ("matched", "linked") and "/" not in side.own_reference:
                 instructions[trade.terms].add(status.trade)
+                if trade.route == TO_AGENT and _line(run, status.trade).rule == NOVATED:
+                    yield "the central counterparty paid an agent"
                 yield from _wrong_links(run, clerk, side, trade, status)
             elif status.state == "cancelled" and trade.incident in REQUESTS:
                 yield "a request to cancel ended a side that should have been linked"
@@ -71,12 +78,19 @@ def _is_mislabelled(run, instruction, trade):
 
 
 def _is_out_of_reach(trade):
-    """Return whether a side cannot find a report of version 9 by its terms, even after the upgrade.
+    """Return whether a side cannot link to a report of version 9 by its terms, even after the upgrade.
 
-    The report is listed under the sum of the price and a fee that the side does not know. Only its reference finds it.
+    The report is listed under the sum of the price and a fee that the side does not know. Only its reference links it,
+    so the side's own charges are lost. A side without a place is in doubt, and settles nothing again.
     """
-    is_billed = any(charge.paid_by == CLEARER for charge in trade.charges)
+    is_billed = any(charge.paid_by for charge in trade.charges)
     return trade.route == TO_AGENT and is_billed and not all(side.has_reference for side in trade.sides.values())
+
+
+def _has_two_payers(trade):
+    """Return whether a firm pays one payee from two accounts. Version 9 takes those charges for one."""
+    routes = {(charge.payer, charge.payee, charge.paid_by) for charge in trade.charges if charge.paid_by != CLEARER}
+    return len({route[:2] for route in routes}) < len(routes)
 
 
 def _has_missed_its_hold(run, side, trade):

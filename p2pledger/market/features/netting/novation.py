@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
 from p2pledger.market.features.settlement.legs.inferred_labels import has_split_price
+from p2pledger.market.features.settlement.legs.labels import has_unclear_price
 from p2pledger.market.features.settlement.lifecycle.ending import close
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
 from p2pledger.market.features.settlement.rows import (
@@ -93,7 +94,9 @@ def has_guarantee(books: Books, market: MarketRow, trade: PrincipalTrade) -> boo
     agreed = agreed_legs(books, trade.identifier, trade.row) or trade.legs
     if len(trade.legs) > MAX_NETTED_LEGS or not is_guaranteed(books, market, agreed):
         return False
-    if has_defined_price(books, trade.row) and _pays_an_agent(books, agreed):
+    # Among the principal legs of any other earlier trade, a third party's fee would look like an agent's price.
+    may_have_agent = has_defined_price(books, trade.row) or has_unclear_price(books, trade.row, agreed)
+    if may_have_agent and _pays_an_agent(books, agreed):
         return False
     return not has_split_price(books, trade.row, agreed)
 

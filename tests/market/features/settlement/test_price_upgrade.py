@@ -8,7 +8,7 @@ from p2pledger.market.conditions.parties import Rekeying
 from p2pledger.market.features.settlement.matching import rekeying
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.primitives.market.fails import AllowPartial
-from p2pledger.primitives.market.instructions import Affirm, Cancel
+from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold
 from tests.market.days.market import ACCOUNTS
 from tests.market.features.settlement.priced import (
     SSE,
@@ -113,6 +113,25 @@ def test_nor_does_such_a_trade_settle_again(name, is_reported_first):
     upgrade(world)
     send(world, *[side("a", "b", later), side("b", "a", later)] if is_reported_first else [report(later)])
     assert settled(world)["b shares"] == 7
+
+
+@pytest.mark.parametrize("fee", ["c>sse 3", "b>tax 3"])
+@pytest.mark.parametrize(("units", "expected"), [(7, 7), (6, 13)], ids=["its trade", "another trade"])
+def test_sides_that_do_not_know_a_fee_beside_an_agents_price_do_not_settle_it_again(fee, units, expected):
+    world, legs = founded(9), f"a>b {units} shares, b>agent 700 price"
+    send(world, report(f"a>b 7 shares, b>agent 700, {fee}"))
+    upgrade(world)
+    send(world, side("a", "b", legs), side("b", "a", legs))
+    assert settled(world)["b shares"] == expected
+
+
+@pytest.mark.parametrize(("legs", "bought"), [("a>b 7 shares, b>agent 700", 0), (BILLED, 7)], ids=["an agent", "a fee"])
+def test_an_earlier_trade_keeps_its_guarantee_unless_its_price_goes_to_an_agent(legs, bought):
+    world = founded(9)
+    send(world, made := report(legs, calendar="CCP"))
+    world.do(SetHold(made.id, ACCOUNTS["a"], True), "a")
+    upgrade(world)
+    assert settled(world).get("b shares", 0) == bought
 
 
 def test_a_side_that_restates_a_third_firms_fee_is_in_doubt_before_the_pass(monkeypatch):

@@ -34,7 +34,7 @@ from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.legs.labels import foreign_legs
+from p2pledger.market.features.settlement.legs.labels import foreign_legs, has_agents_price, has_unclear_price
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.long_search import LongSearch
@@ -45,6 +45,7 @@ from p2pledger.market.features.settlement.rows import (
     TradeId,
     accounts_in,
     legs_of,
+    price_height,
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade.parts import is_live
@@ -78,6 +79,7 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Origin
 
@@ -193,6 +195,23 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
                 continue
             if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
                 return TradeId(identifier)
+    return _NO_TRADE if side.row.otc else _trade_with_inferred_price(books, block, side, key)
+
+
+def _trade_with_inferred_price(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
+    """Return an earlier trade that a side with a paying agent may repeat, whatever its cash; empty if there is none.
+
+    Beside an agent's price, rules version 9 counted further fees as price. The side need not know them, so it cannot
+    find that trade by its figures.
+    """
+    if price_height(books) <= 1 or not has_agents_price(books, side.legs):
+        return _NO_TRADE
+    any_cash = terms_key(books, key, side.row, side.legs)._replace(tolerance=U64_MAX)
+    for identifier, _ in with_equal_terms(books, any_cash, key.bit_of(books, side.sender), BOTH_FIRMS):
+        block.effort.note(SlowPath.LISTED_TRADE)
+        trade = load_trade(books, identifier)
+        if trade and has_unclear_price(books, trade.row, trade.legs):
+            return _NO_TRADE if _hides_price(books, block, side, identifier) else trade.id
     return _NO_TRADE
 
 
