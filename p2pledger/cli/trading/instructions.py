@@ -150,7 +150,9 @@ def instruction_show(
     reader: LookOption = "",
     at: AtOption = "",
 ) -> None:
-    """Show an instruction's status, history, affirmations and legs, and its whole trade.
+    """Show an instruction and its whole trade.
+
+    That includes its status, history, affirmations and legs.
 
     \b
     Example: p2pledger instruction show T-1
