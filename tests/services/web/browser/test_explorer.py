@@ -235,11 +235,13 @@ def test_every_page_shows_and_fits(
     names = [re.split("[=&]", query[1:])[0] or "overview" for query in queries]
     pages = set(re.findall(r'^  (\w+): "\w+",$', (STATIC / "app.js").read_text(), re.MULTILINE))
     pages.update(name for feature in FEATURES if feature.explorer for name in feature.explorer.pages)
-    # This market retires nothing, and has no company, program or application: other files test those pages.
+    # This market retires nothing, and has no company, program, application or posted draft.
+    # Other files test those pages.
     others = {
         "application",
         "company",
         "offering",
+        "posted_draft",
         "program",
         "programs",
         "record",
