@@ -135,17 +135,30 @@ def resolve_legs(row: StatedAmounts, format: Format, face_value: Decimal | None 
         if reading.net is None:
             raise BadCell(*NO_FACE_VALUE)
         return _legs(row, format, reading, reading.net.value, decimals, NO_FACE_VALUE if format.check_amounts else None)
-    doubt: Doubt | None = (explained := row.doubt or _explain(row, failure))
-    if reading.net is None and format.check_amounts:
-        raise BadCell(*explained)
-    if not format.check_amounts:
-        doubt = None
+    doubt: Doubt | None = None
+    if format.check_amounts or not _only_lacks_rate(reading, failure):  # No setting excuses a wrong sum.
+        doubt = (row.doubt if format.check_amounts else None) or _explain(row, failure)
+        if reading.net is None:
+            raise BadCell(*doubt)
     if row.amount_type not in (NET, GROSS) and (reading.charges or reading.accrued_interest):
         doubt = doubt or _undecided_charges(row)
     try:
         return _legs(row, format, reading, reading.payment(), decimals, doubt)
     except ForeignCurrency as error:
         raise BadCell(*_explain(row, error)) from None
+
+
+def _only_lacks_rate(reading: TradeAmounts, failure: Mismatch) -> bool:
+    """Return whether a foreign currency prevents the check, and the row's other numbers are plausible."""
+    if not isinstance(failure, ForeignCurrency):
+        return False
+    try:
+        reading._replace(charges=()).check()
+    except Mismatch as rest:
+        return not rest.is_far
+    except UnknownFaceValue:
+        pass
+    return True
 
 
 def _choose_gross_or_net(row: StatedAmounts, format: Format, as_net: TradeAmounts, decimals: int) -> Legs:
@@ -404,10 +417,11 @@ def _explain(row: StatedAmounts, failure: Mismatch) -> Doubt:
 
 
 def add_tolerance(amount: Amount, format: Format) -> Amount:
+    """Allow for costs that a file does not show. They never explain most of an amount, or a wrong digit would pass."""
     if not format.tolerance:
         return amount
     allowed = Decimal(format.tolerance.rstrip("% ")) * (amount.value / 100 if "%" in format.tolerance else 1)
-    return amount._replace(rounding=amount.rounding + allowed)
+    return amount._replace(rounding=amount.rounding + min(allowed, abs(amount.value) / 2))
 
 
 def read_money(number: Number, decimals: int) -> Amount:

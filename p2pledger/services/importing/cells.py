@@ -23,11 +23,13 @@ from p2pledger.services.importing.columns import Column
 from p2pledger.services.importing.mapping import UNDECIDED, VALUES_OF, Format
 from p2pledger.services.importing.saved_tables import decimal_marks, normalise_number_cell
 from p2pledger.services.importing.vocabulary import (
+    CANCEL,
     CANCELLATIONS,
     MINOR_UNITS,
     NO_UNIT,
     UNFILLED,
     UTC_OFFSETS,
+    VOID,
     WORDS,
     Unit,
     key_of,
@@ -115,7 +117,7 @@ class Spelling:
         self._marks = Counter[str]()
         self._orders = Counter[str]()
         self._dotted_orders = Counter[str]()
-        self._has_late_date_cell = False
+        self._has_late_date_cell = self._has_open_date_text = False
         self._text_days: set[str] = set()
         self._mark = self._order = ""
 
@@ -140,6 +142,8 @@ class Spelling:
             self._text_days.update(readings.values())
             if _DOTTED.search(cell):
                 self._dotted_orders.update(readings.keys())
+        elif "mdy" in readings and "dmy" in readings:
+            self._has_open_date_text = True
 
     def decide(self) -> None:
         """Choose the decimal separator and date order by majority. Cells in the rarer spelling will be refused."""
@@ -222,10 +226,8 @@ class Spelling:
         text, kind = cell[1] if is_flag else self._untyped(cell), VALUES_OF.get(column.name, "")
         values = self._values.get(kind, {})
         key = match_value(values, text) if column.kind == "word" else normalise_value(text)
-        if kind == "side" and key and CANCELLATIONS.search(text) and not CANCELLATIONS.search(key):
-            raise UnknownValue(
-                kind, text, f"{text!r} suggests that the trade is cancelled, although it matches {key!r}"
-            )
+        if column.kind == "word" and key and key != normalise_value(text):
+            _require_fitting_prefix(kind, text, key, values[key])
         text = _checked(column, text if key is None else values.get(key, text))
         if column.kind == "word" and text:
             if meaning := WORDS[column.name].get(key_of(text)):
@@ -275,11 +277,16 @@ class Spelling:
         """Refuse a date cell among dates in text. A spreadsheet that expects the other order converts only some.
 
         The sender's order says nothing about the spreadsheet's. So with ``dates``, the cell must still lie near the
-        dates in text, and its swapped reading must not.
+        dates in text, and its swapped reading must not. One of the two is enough if an ambiguous date has stayed a
+        text, since such a spreadsheet would have converted it.
         """
         swapped = f"{day[:4]}-{day[8:]}-{day[5:7]}"
-        if day == swapped or (self._given.dates and self._is_near_texts(day) and not self._is_near_texts(swapped)):
+        if day == swapped:
             return
+        if self._given.dates:
+            signs = self._is_near_texts(day), not self._is_near_texts(swapped)
+            if all(signs) or (any(signs) and self._has_open_date_text):
+                return
         why = "the spreadsheet converted only the ambiguous dates to date cells, so day and month may be swapped"
         how = f"Import the sender's own file, or write the cell as the text {day} or {swapped}"
         raise ValueError(f"{why}. {how}" + f". If {day} is right, give --dates" * (not self._given.dates))
@@ -378,6 +385,17 @@ def match_value(values: Mapping[str, str], text: str) -> str | None:
 def normalise_value(text: str) -> str:
     """Normalise width and spaces. Letter case is kept, because GBp is not GBP."""
     return " ".join(normalise_characters(text).split())
+
+
+def _require_fitting_prefix(kind: str, text: str, key: str, translation: str) -> None:
+    """Refuse a word whose own meaning is not the one that a key such as ``Buy*`` gives it."""
+    own, meant = (WORDS[kind].get(key_of(each)) for each in (text, translation))
+    if meant in (CANCEL, VOID) and own in (None, CANCEL, VOID):
+        return
+    if CANCELLATIONS.search(text) and not CANCELLATIONS.search(key):
+        raise UnknownValue(kind, text, f"{text!r} suggests that the trade is cancelled, although it matches {key!r}")
+    if own and meant and own != meant:
+        raise UnknownValue(kind, text, f"{text!r} means {own}, although it matches {key!r}")
 
 
 def _checked(column: Column, text: str) -> str:

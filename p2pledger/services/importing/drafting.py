@@ -18,7 +18,7 @@ from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.hints import is_cash_event
 from p2pledger.services.importing.mapping import EMPTY, IGNORE, NET_AMOUNT, SKIP, UNDECIDED, Format
 from p2pledger.services.importing.report import ProblemGroup, Sheet
-from p2pledger.services.importing.vocabulary import CHARGE, HEADERS, ORDER_NUMBERS, WORDS, key_of
+from p2pledger.services.importing.vocabulary import CHARGE, HEADERS, WORDS, key_of
 
 _SETTINGS: Final = (
     ("table", '"trades"', "or holdings, instruments or parties"),
@@ -41,7 +41,7 @@ _SETTINGS: Final = (
     ("charges", '"paid"', "by the party, as part of the payment; or received; or separate"),
     ("round_amounts", "true", "round payments half up to the currency's decimals"),
     ("tolerance", '"0.5%"', "or an amount: for interest or charges that the files do not show"),
-    ("check_amounts", "false", "accept rows that do not add up"),
+    ("check_amounts", "false", "accept rows whose price is unreadable, or in another currency"),
     ("ignore", '["Notes"]', "sheets, columns and lines to leave out"),
 )
 _PER_ROW: Final = ("trade_date", "side", "quantity", "amount", "name")
@@ -50,10 +50,6 @@ _MAX_ASKED_CODES: Final = 3
 _MAX_RUNS: Final = 5
 _USUAL_CYCLE: Final = "T+2"
 _PROPOSED: Final = "  # proposed"
-_ORDER_NUMBER_NOTE: Final = (
-    '# The number of an order is a "reference" only if each order has one fill, or if earlier imports have used it.',
-    '# Otherwise ignore it, and set references to "content".',
-)
 
 
 class Findings(Protocol):
@@ -223,7 +219,7 @@ class _Draft:
             named.add("references")
         if any(map(_open_columns, sheets)):  # An unknown column may yet explain the difference.
             named.discard("tolerance")
-        if "reference" in self._format.columns.values() or any(map(_is_order_number, self._asked)):
+        if "reference" in self._format.columns.values():
             named.discard("references")
         if "price_type" in named:
             named.discard("price_per")
@@ -252,8 +248,6 @@ class _Draft:
         yield f'# A header or a position such as "#8", and its column, "{NET_AMOUNT}", "{CHARGE}" or "{IGNORE}".'
         if EMPTY in self._format.columns.values():
             yield f'# "{EMPTY}" leaves a column out, but refuses a row in which it is neither empty nor 0.'
-        if any(map(_is_order_number, self._asked)):
-            yield from _ORDER_NUMBER_NOTE
         sheets = self._report.sheets if self._asked else ()
         tables = {self._format.table or ("" if _is_table_open(sheet) else sheet.table) for sheet in sheets}
         yield from (f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items() if tables & {table, ""})
@@ -283,10 +277,6 @@ class _Draft:
 
 def _is_table_open(sheet: Sheet) -> bool:
     return "table" in sheet.missing and not {"side", "trade_date", "amount"} <= set(sheet.columns.values())
-
-
-def _is_order_number(header: str) -> bool:
-    return key_of(header) in ORDER_NUMBERS
 
 
 def _listed(skip: Mapping[str, Iterable[str]]) -> dict[str, list[str]]:

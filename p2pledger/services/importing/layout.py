@@ -258,10 +258,6 @@ class Layout:
                 if name and key_of(self.names[first]) == key_of(name):
                     cause = f'the column appears twice. A mapping can name this one as "#{at + 1}"'
                 yield name[:60] or self.label(at), cause
-            elif self.is_order_number(at):
-                cause = "it is an order's number, so a second fill would count as already imported"
-                how = "If each order has one fill, or earlier imports have used it, map it as reference"
-                yield name[:60], f'{cause}. {how}. Otherwise set references = "{BY_CONTENT}"'
             elif heading.meaning == "quantity" and (LOTS.search(name) or maps_held_lots) and not has_lot_size:
                 yield name[:60], f"the quantity is in lots. {lots_hint}"
         hints = {

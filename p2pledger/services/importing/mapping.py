@@ -37,6 +37,7 @@ VALUES_OF: Final = {
 }
 """Maps each column to the table of ``Format.values`` that translates its cells."""
 _POWERS_OF_TEN: Final = [10**power for power in range(13)]
+_MAX_TOLERANCE_PERCENT: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +103,9 @@ class Format:
         _require("negative", self.negative, ["charges", "proceeds"])
         if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,8})? ?%?)?", self.tolerance):
             raise InvalidInput(f"tolerance cannot be {self.tolerance!r}", hint='Give "0.5%" or "10.00"', code="usage")
+        if "%" in self.tolerance and float(self.tolerance.rstrip("% ")) > _MAX_TOLERANCE_PERCENT:
+            hint = "For a minimum fee, give an amount. Otherwise map the columns that explain the difference"
+            raise InvalidInput(f"tolerance cannot be above {_MAX_TOLERANCE_PERCENT}%", hint=hint, code="usage")
         if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,8})?)?", self.cash_tolerance):
             raise InvalidInput(f"cash_tolerance cannot be {self.cash_tolerance!r}", hint='Give "0.05"', code="usage")
         if (self.whole_days or self.source) and self.references != BY_CONTENT:

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.services.importing.cells import Cell, Spelling, is_date, is_empty, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS
-from p2pledger.services.importing.hints import OTHER_CURRENCY, OTHER_SECURITY, SECURITY_CODE, words_of
+from p2pledger.services.importing.hints import OTHER_CURRENCY, OTHER_SECURITY, SECURITY_CODE, SIDE, words_of
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import IGNORE, Format
 from p2pledger.services.importing.skips import SkipRules
@@ -27,6 +27,7 @@ from p2pledger.services.importing.vocabulary import (
     CURRENCY_CODES,
     CURRENCY_NAMES,
     DESCRIBES,
+    HEADERS,
     TOTAL,
     WORDS,
     key_of,
@@ -186,25 +187,34 @@ def find_contradictions(layout: Layout, table: str, sample: Sample) -> dict[int,
 
 
 class Witness(NamedTuple):
-    """A column that is left out, but seems to state the column ``name``, for which the mapping has a default."""
+    """A column that is left out, but seems to state the column ``name``, which a setting gives instead.
+
+    ``default`` is that setting's value. It is "" for a side that follows from the sign of the column ``quantity_at``.
+    """
 
     at: int
     name: str
     default: str
     read: Callable[[str], str]
+    quantity_at: int = 0
 
-    def object_to(self, cell: Cell) -> str:
-        """Return the cause for which a cell contradicts the default, or ""."""
-        stated = self.read(unwrapped(text_in(cell)))
-        if stated in ("", self.default):
+    def object_to(self, row: Sequence[Cell]) -> str:
+        """Return the cause for which a row contradicts the setting, or ""."""
+        if not (stated := self.read(_text_at(row, self.at))):
+            return ""
+        if self.default:
+            assumed, source = self.default, f"the default {self.name} is"
+        else:
+            is_negative = re.search("[-(\u2212]", _text_at(row, self.quantity_at).partition("E")[0])
+            assumed, source = "sell" if is_negative else "buy", "the quantity's sign means"
+        if stated == assumed:
             return ""
         how = ", or as price_currency if only the price is in it" * (self.name == "currency")
-        cause = f"it says {stated}, but the default {self.name} is {self.default}"
-        return f"{cause}. Name the column as {self.name} in a mapping{how}"
+        return f"it says {stated}, but {source} {assumed}. Name the column as {self.name} in a mapping{how}"
 
 
 def find_witnesses(layout: Layout, format: Format, sample: Sample) -> Iterator[Witness]:
-    """Yield the left-out columns with which each row's defaults must agree. A header may say that it means another."""
+    """Yield the left-out columns with which each row's settings must agree. A header may say that it means another."""
     left_out = [at for at, each in enumerate(layout.headings) if each.meaning in (DESCRIBES, IGNORE)]
     for name, kind, read, unrelated in (
         ("currency", Kind.CURRENCY, read_currency, (OTHER_CURRENCY, SECURITY_CODE)),
@@ -212,8 +222,39 @@ def find_witnesses(layout: Layout, format: Format, sample: Sample) -> Iterator[W
         ("side", Kind.SIDE, read_side, (SECURITY_CODE,)),
     ):
         is_used = layout.table == "trades" or (layout.table, name) == ("holdings", "instrument")
-        if is_used and name not in layout.places and (default := read(format.defaults.get(name, ""))):
-            for at in left_out:
-                if not any(pattern.search(words_of(layout.names[at])) for pattern in unrelated):
-                    if sample.has_kind(at, kind) or not sample.values(at):
-                        yield Witness(at, name, default, read)
+        if not is_used or name in layout.places:
+            continue
+        default = read(format.defaults.get(name, ""))
+        if name == "currency" and default and find_shown_currencies(layout, sample)[:1] == (default,):
+            continue  # The amounts confirm the default, so the column's currency is another one.
+        is_signed = name == "side" and format.signed and "seller" not in layout.places and "quantity" in layout.places
+        for at in left_out if default or is_signed else ():
+            words = words_of(layout.names[at])
+            if any(pattern.search(words) for pattern in unrelated):
+                continue
+            is_side_header = SIDE.search(words) or HEADERS["trades"].get(key_of(words), ("",))[0] == "side"
+            read_cell = _read_spelt_side if name == "side" and not is_side_header else read
+            if sample.has_kind(at, kind) or not sample.values(at):
+                yield Witness(at, name, default, read_cell, layout.places.get("quantity", 0))
+
+
+def find_shown_currencies(layout: Layout, sample: Sample) -> tuple[str, ...]:
+    """Return the currencies of the unit that the amounts' header or all their cells show, as in ``Unit``."""
+    if (at := layout.places.get("amount")) is None:
+        return ()
+    if currencies := layout.headings[at].unit.currencies:
+        return currencies
+    if sample.numbers(at) is None:
+        return ()
+    cells = (cell for cell in sample.cells(at) if not is_blank(text_in(cell)))
+    shown = {sample.spelling.number(cell)[1].currencies for cell in cells}
+    return shown.pop() if len(shown) == 1 else ()
+
+
+def _read_spelt_side(text: str) -> str:
+    """Read a side under another header, where a single letter may be a rating or somebody's initial."""
+    return "" if len(text) == 1 and text.isascii() else read_side(text)
+
+
+def _text_at(row: Sequence[Cell], at: int) -> str:
+    return unwrapped(text_in(row[at])) if at < len(row) else ""

@@ -21,7 +21,7 @@ from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, is_empty, match_value, possible_dates
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP, UNDECIDED, Format
-from p2pledger.services.importing.profiles import Kind, Sample, is_blank, read_isin
+from p2pledger.services.importing.profiles import Kind, Sample, find_shown_currencies, is_blank, read_isin
 from p2pledger.services.importing.roles import Roles, read_entry
 from p2pledger.services.importing.saved_tables import decimal_marks
 from p2pledger.services.importing.table import Rows
@@ -286,11 +286,8 @@ class _Proposal:
 
     def _find_shown_currency(self) -> str:
         """Return the currency that all amounts show, as in ``£5.00``. A sign such as ``$`` names none."""
-        at = self._layout.places.get("amount")
-        if at is None or self._sample.numbers(at) is None:
-            return ""
-        shown = {self._sample.spelling.number(text)[1].currencies for text in self._sample.values(at)}
-        return currencies[0] if len(shown) == 1 and len(currencies := shown.pop()) == 1 else ""
+        shown = find_shown_currencies(self._layout, self._sample)
+        return shown[0] if len(shown) == 1 else ""
 
     def _judge_signs(self, meanings: dict[int, str]) -> dict[str, Any]:
         """Return the conventions for signs that every row follows. A few negative rows may be reversals instead."""

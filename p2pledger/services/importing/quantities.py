@@ -96,16 +96,15 @@ def resolve_holding(
         try:
             legs = _decide_by_numbers(row, format, quotation)
         except UnknownFaceValue:
-            doubt = NO_FACE_VALUE
+            doubt = NO_FACE_VALUE if format.check_amounts else None
         except Mismatch as mismatch:
             doubt = value_column, _explain_mismatch(mismatch, row, quotation)
     if legs is None:
         legs = _decide_by_header(row, format, quotation, is_template=is_template)
-        if row.doubt and _needs_numbers(row, quotation, legs):
+        if row.doubt and format.check_amounts and _needs_numbers(row, quotation, legs):
             doubt = row.doubt
         elif doubt and value_column == "market_value" and _is_plausible_bond_value(row, quotation, legs):
             doubt = None
-    doubt = doubt if format.check_amounts else None
     return legs._replace(doubt=doubt or legs.doubt or conflict or _find_lookalike(row, format, quotation, legs))
 
 

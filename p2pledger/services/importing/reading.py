@@ -28,8 +28,8 @@ from p2pledger.services.importing.proposals import SampleCollector, propose
 from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
-from p2pledger.services.importing.table import Rows, TableReader, is_number
-from p2pledger.services.importing.text_files import check_shared_encoding, guess_encoding, is_unicode, read_lines
+from p2pledger.services.importing.table import Rows, TableReader, is_number, is_remark_applied
+from p2pledger.services.importing.text_files import confirm_encoding, guess_encoding, is_unicode, read_lines
 from p2pledger.services.importing.vocabulary import CANCELLATIONS, SCALED, key_of
 from p2pledger.services.importing.workbook import Worksheet
 
@@ -177,8 +177,8 @@ class _Reader:
         if what := binary_format_of(beginning):
             raise ValueError(f"it is {what}. Save it as xlsx without a password, or as CSV")
         encoding = choose_encoding(beginning, own_encoding or self._format.encoding)
-        if not own_encoding and not is_unicode(encoding):
-            check_shared_encoding(path, encoding)
+        if not is_unicode(encoding):
+            encoding = confirm_encoding(path, encoding, is_own=bool(own_encoding))
         lines = read_lines(path, encoding)
         first = list(islice(lines, MAX_HEADER_LINE))
         if not first:
@@ -221,7 +221,8 @@ class _Reader:
     def _check_cover(self, source: int, lines: _Lines) -> None:
         for line, row in lines:
             text = " ".join(map(text_in, row))
-            if found := CANCELLATIONS.search(text) or (None if self._format.scale else SCALED.search(text)):
+            unscaled = (each for each in SCALED.finditer(text) if not is_remark_applied(each[0], self._format))
+            if found := CANCELLATIONS.search(text) or next(unscaled, None):
                 cause = f"it says {found[0]!r}, which may concern the other sheets. Leave it out with --ignore"
                 self._staging.problem(source, line, "", cause)
 
@@ -244,6 +245,8 @@ class _Reader:
         self._has_mapped_table |= layout.fits_mapping
         if misfit := layout.misfit():
             self._misfits.append((source, header, misfit, layout.lacks_mapped_column))
+        if (at := layout.places.get("reference")) is not None and layout.is_order_number(at):
+            self._staging.order_numbers[source] = layout.label(at)[:60]
         collector = SampleCollector(layout)
         rows = collector.watch(rows)
         first = list(islice(rows, _PROFILED_ROWS))
@@ -272,7 +275,8 @@ class _Reader:
         lines = tuple(table.left_out), str(table.hidden_rows)
         summary = Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped))
         preview = preview_cells(self._staging, source, layout.table, format)
-        if self._staging.problem_count > problem_count or len(preview) < min(table.count, 3):
+        is_in_doubt = len(preview) < min(table.count, 3) or source in self._staging.order_numbers
+        if self._staging.problem_count > problem_count or is_in_doubt:
             proposals, settings = propose(layout, Sample.of_body(collector.rows, layout, format), format)
             summary = replace(summary, proposals=proposals, proposed_settings=settings)
         accounts = profile.values(layout.places["party"]) if "party" in layout.places else set()

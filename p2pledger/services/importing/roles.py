@@ -166,7 +166,8 @@ class Roles:
             self._assign("reference", found[0])
         for at in filter(self._layout.is_order_number, self._having("reference")):
             # Earlier imports may have used a number that never repeats, and their trades must not enter again.
-            self.proposed[at] = UNDECIDED if self._is_distinct(at) else IGNORE
+            if not self._is_distinct(at):
+                self.proposed[at] = IGNORE
 
     def _may_identify(self, at: int) -> bool:
         values, max_bytes = self.sample.values(at), COLUMNS["trades"]["reference"].max_bytes

@@ -328,6 +328,7 @@ class RowReader:
         if _currency_code(values["price_currency"] or own) in MINOR_UNITS:
             price_type = price_type or PER_UNIT
         quoted = (price or dirty_price or ("", ""))[1] or currency
+        unconverted = price if quoted != currency and not rate else None
         if quoted != currency and not rate and amount_type == NET and not headings["price_currency"].is_mapped:
             price = dirty_price = gross = None  # The file says that it was paid in another currency, at no stated rate.
         if gross and amount and gross[0] == amount[0] and not headings["gross_amount"].is_first_choice:
@@ -353,6 +354,11 @@ class RowReader:
                 charges.append(number)
                 places.append(at)
                 header = header or name
+        shown = values["amount"][1].currencies or headings["amount"].unit.currencies
+        is_default = "currency" not in layout.places and not shown
+        if is_default and amount and unconverted and _is_product(amount, quantity, unconverted, [*charges, interest]):
+            cause = f"it is quantity times the price in {quoted}, but the default currency is {currency}"
+            raise BadCell("amount", f"{cause}. Give the price's currency as currency in a mapping")
         # The total of charges that are paid separately must not explain an amount that includes them.
         separate = sum(abs(Decimal(each[0])) for each in charges) if self._format.charges == "separate" else 0
         ignored += [each for each in ignored_totals if not separate or abs(Decimal(each[0])) != separate]
@@ -490,6 +496,13 @@ def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
             raise BadCell(column, f"it is shown in {shown}, but the currency is {name or 'not stated'}")
         name = found
     return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
+
+
+def _is_product(amount: Number, quantity: str, price: Number, costs: Sequence[Number | None]) -> bool:
+    """Return whether an amount is quantity times price, with or without its costs, so that it was not converted."""
+    distance = abs(Decimal(amount[0]) - Decimal(quantity) * Decimal(price[0]))
+    total = sum(abs(Decimal(each[0])) for each in costs if each)
+    return bool(Decimal(amount[0])) and min(distance, abs(distance - total)) < Decimal("0.01")
 
 
 def _are_zero(*numbers: Number | None) -> bool:

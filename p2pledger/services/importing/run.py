@@ -199,6 +199,7 @@ class _Run:
         opening.subtract(await trades.moved())
         await holdings.check_empty(opening)
         trades.adopt_drafts(self._sender)
+        trades.check_order_numbers(self._sender.has_draft)
         await trades.check_new(self._sender.has_draft)
         if are_rows_readable:  # Otherwise the trade of a bad row would count as missing.
             trades.pairing.needs_all_trades |= is_reload

@@ -95,6 +95,8 @@ class Staging:
         self.problem_count = 0
         self.sheets: list[Sheet] = []
         self.unknown: dict[str, dict[str, None]] = {}
+        self.order_numbers: dict[int, str] = {}
+        """The sources whose references are the numbers of orders, each with that column's header."""
 
     def __enter__(self) -> Staging:
         return self

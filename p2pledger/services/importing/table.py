@@ -31,10 +31,14 @@ from p2pledger.services.importing.rows import TERMS, RowReader
 from p2pledger.services.importing.skips import SkipRules
 from p2pledger.services.importing.staging import PAGE, BadCell, Staging, State
 from p2pledger.services.importing.vocabulary import (
+    CANCEL,
     CANCELLATIONS,
     CLASSIFIER,
+    CURRENCY_NAMES,
     DESCRIBES,
     EXECUTED,
+    LOTS,
+    MINOR_UNITS,
     MONEY,
     NET,
     NO_UNIT,
@@ -43,8 +47,10 @@ from p2pledger.services.importing.vocabulary import (
     ORDER,
     SCALED,
     TOTAL,
+    VOID,
     WORDS,
     Unit,
+    factor_of,
     key_of,
     unit_of,
 )
@@ -186,11 +192,16 @@ class TableReader:
     def _check_remark(self, line: int, text: str) -> None:
         if key_of(text) in self._ignored:
             return
-        if not self._format.scale and (found := SCALED.search(text)):
-            for name in ("amount", "quantity"):
-                if name in self._headings and not self._headings[name].states_unit and self._may_scale(name, text):
-                    how = "Give its factor under [scale] in a mapping, also if that is 1"
-                    self._problem(line, name, f"it says {found[0]!r}, which may apply to this column. {how}")
+        names = [name for name in ("amount", "quantity") if name in self._headings]
+        names = [name for name in names if not self._headings[name].states_unit and self._may_scale(name, text)]
+        # A remark about money is not answered by the quantity's scale. That of a market value is the amount's.
+        remarks = SCALED.findall(text)
+        answering = ["amount"] if "amount" in names and MONEY.search(text) and not remarks[1:] else [*names, "amount"]
+        for remark in remarks:
+            if not is_remark_applied(remark, self._format, answering):
+                how = "Give that factor under [scale] in a mapping. If it concerns no column, --ignore this line's text"
+                for name in names:
+                    self._problem(line, name, f"it says {remark!r}, which may apply to this column. {how}")
         if self._lacks_action and CANCELLATIONS.search(text):
             how = 'Give action = "new" or "cancel" under [defaults] in a mapping, or add a column for it'
             self._problem(line, "", f"{text[:60]!r} suggests that rows are cancelled. {how}")
@@ -202,6 +213,12 @@ class TableReader:
         """
         is_count = name == "quantity" and self._table == "trades"
         return not is_count or not MONEY.search(remark) or bool(NOMINAL.search(self._header(name)))
+
+    def _cancels_all(self) -> bool:
+        """Return whether a default makes every row a cancellation, so that a remark may say so too."""
+        defaults = self._format.defaults
+        meanings = (WORDS[name].get(key_of(defaults.get(name, ""))) for name in ("action", "status", "cancelled"))
+        return any(each in (CANCEL, VOID) for each in meanings)
 
     def _header(self, name: str) -> str:
         return self._layout.names[self._layout.places[name]]
@@ -229,7 +246,7 @@ class TableReader:
         remarks = [
             at
             for at, each in enumerate(layout.headings if self._table == "trades" else ())
-            if (each.meaning == DESCRIBES and (self._lacks_action or actions))
+            if (each.meaning == DESCRIBES and (actions or not self._cancels_all()))
             or (each.meaning == IGNORE and CLASSIFIER.search(names[at]))
         ]
         rules, summed = SkipRules(layout, self._format), layout.places.get(self._summed)
@@ -301,7 +318,7 @@ class TableReader:
                         cause = f'the mapping calls the column "{EMPTY}", but this cell is not. Name its meaning there'
                         self._problem(line, layout.label(at)[:60], cause)
                 for witness in self._witnesses:
-                    if cause := witness.object_to(_at(row, witness.at)):
+                    if cause := witness.object_to(row):
                         self._problem(line, layout.label(witness.at)[:60], cause)
                 for at in remarks:
                     if _is_cancelled_text(remark := _at(row, at)) and not any(_at(row, each) for each in actions):
@@ -457,6 +474,17 @@ class TableReader:
                 for asset, side in product({"", group.asset}, {"", group.side}):
                     sums[a, b, c, asset, side] += amount * sign * weight
         return any(abs(abs(each) - abs(Decimal(stated))) <= _HALF_A_CENT for each in (*sums.values(), Decimal()))
+
+
+def is_remark_applied(remark: str, format: Format, names: Iterable[str] = ("amount", "quantity")) -> bool:
+    """Return whether a mapping gives one of these columns the unit of a remark such as "in thousands"."""
+    scale, defaults = format.scale, format.defaults
+    if factor := factor_of(remark):
+        return any(scale.get(name) == factor for name in names)
+    if LOTS.search(remark):
+        return scale.get("quantity", 1) > 1 or "lot_size" in defaults
+    currencies = (defaults.get(name, "").partition("@")[0] for name in ("currency", "price_currency"))
+    return any(CURRENCY_NAMES.get(code, code) in MINOR_UNITS for code in currencies)
 
 
 def _at(row: Sequence[Cell], at: int) -> Cell:

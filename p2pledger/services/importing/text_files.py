@@ -14,6 +14,7 @@ from p2pledger.primitives.text.saved_text import normalise_spaces
 from p2pledger.services.importing.saved_tables import BadRow
 
 _CHUNK: Final = 65_536
+_MAX_WORDS: Final = 1_000
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
 _CUT_CHARACTER: Final = re.compile('[\udc80-\udcff](?= *(?:[",;\t]|$))')
 """Matches the first half of a character at the end of a cell. Some programs cut names to a number of bytes."""
@@ -26,11 +27,39 @@ def is_unicode(encoding: str) -> bool:
     return codecs.lookup(encoding).name.startswith("utf")
 
 
-def check_shared_encoding(path: Path, encoding: str) -> None:
-    """Raise ValueError if an encoding for all files may not be meant for this one. It would change names unnoticed."""
-    if _has_utf8_letters(path):
-        options = f"--encoding {path.name}=utf-8 or {path.name}={encoding}"
-        raise ValueError(f"it could be {encoding} or UTF-8. Name its own encoding: {options}")
+def confirm_encoding(path: Path, encoding: str, *, is_own: bool) -> str:
+    """Return the encoding in which to read a file, for which one that is not Unicode was named.
+
+    An encoding for all files does not concern a file that is evidently UTF-8. Raises ValueError if the bytes contradict
+    the file's own encoding, or if one for all files may not be meant for this one. It would change names unnoticed.
+    """
+    words = _find_utf8_words(path)
+    if any(_is_evidently_utf8(word, encoding) for word in words):
+        if is_own:
+            raise ValueError(f"it is UTF-8, and {encoding} would garble {words[0][:20]!r}. Name no encoding for it")
+        return "utf-8"
+    if not is_own:
+        if words:
+            options = f"--encoding {path.name}=utf-8 or {path.name}={encoding}"
+            raise ValueError(f"it could be {encoding} or UTF-8. Name its own encoding: {options}")
+        _require_not_garbled(path, encoding)
+    return encoding
+
+
+def _is_evidently_utf8(word: str, other: str) -> bool:
+    """Return whether the UTF-8 bytes of some characters beyond ASCII are no plausible text in another encoding."""
+    data = word.encode()
+    try:
+        reading = data.decode(other)
+    except UnicodeDecodeError:
+        return True
+    if len(reading) == len(data):  # A capital before a sign, as in CAFÉ”, gives one rare letter in UTF-8.
+        return len(word) > 1 or not "\u0180" <= word < "\u0800"
+    is_common_chinese = reading.encode("gb2312", "ignore") == data
+    return max(word) >= "\u0800" and not is_common_chinese
+
+
+def _require_not_garbled(path: Path, encoding: str) -> None:
     if not codecs.lookup(encoding).name.startswith(("gb", "cp1252", "iso8859-1")):
         return
     with path.open(encoding=encoding, errors="replace") as text:
@@ -52,13 +81,17 @@ def guess_encoding(path: Path) -> str:
     return "" if re.search(b"[\x80-\xff]{3}|[\0\x81\x8d\x8f\x90\x9d]", data) else "cp1252"
 
 
-def _has_utf8_letters(path: Path) -> bool:
-    """Return whether a file is valid UTF-8 and not plain ASCII."""
+def _find_utf8_words(path: Path) -> list[str]:
+    """Return a file's first runs of characters beyond ASCII; none unless the whole file is valid UTF-8."""
+    words: list[str] = []
     with path.open(encoding="utf-8") as text:
         try:
-            return sum(not part.isascii() for part in iter(lambda: text.read(_CHUNK), "")) > 0
+            for part in iter(lambda: text.read(_CHUNK), ""):
+                if len(words) < _MAX_WORDS and not part.isascii():
+                    words += re.findall("[^\0-\x7f]+", part)
         except UnicodeDecodeError:
-            return False
+            return []
+    return words
 
 
 def read_lines(path: Path, encoding: str) -> Iterator[str]:

@@ -105,6 +105,10 @@ class Trades:
             self._staging.claim("trades", salt, row, "reference")
         except BadCell:
             earlier = self._earlier(salt, action)
+            if earlier is None and row.source in self._staging.order_numbers:
+                how = f'Map a column that identifies each fill as reference, or set references = "{BY_CONTENT}"'
+                cause = f"it is an order's number, and an earlier row has it too. {how}"
+                raise BadCell(self._staging.order_numbers[row.source], cause) from None
             if earlier is None:
                 raise
         reference = plain_reference(written)
@@ -186,6 +190,17 @@ class Trades:
             if trade.by and not self._staging.has_plan(row) and sender.has_open_draft(both.salt, both.operations()):
                 self._staging.set_data(row, tuple(both))
                 self.search.has_both_sides = True
+
+    def check_order_numbers(self, has_draft: Callable[[bytes], bool]) -> None:
+        """Refuse a row whose order's number has entered before. A second fill looks like the first, imported again."""
+        staging = self._staging
+        for row in staging.rows("trades", State.NEW, State.PRESENT) if staging.order_numbers else ():
+            trade = ImportedTrade(*row.data)
+            is_known = row.state == State.PRESENT or staging.has_plan(row) or has_draft(trade.salt)
+            if is_known and not trade.action and (header := staging.order_numbers.get(row.source)):
+                cause = "it is an order's number that the ledger has already, so the row may be a second fill"
+                how = "If it is, give it its own reference. If each order has one fill, map the header as reference"
+                staging.fail(row, header, f"{cause}. {how}")
 
     async def check_pending_sides(self, sender: Sender) -> None:
         """Refuse a row of both sides whose own side waits for approval. One that the ledger refused is withdrawn."""

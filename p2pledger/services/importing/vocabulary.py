@@ -200,7 +200,7 @@ HEADERS: Final = {
 """For each table, maps a header's lookup key to its meaning and whether it is a first choice for that meaning."""
 
 ORDER_NUMBERS: Final = frozenset(map(key_of, _ORDER_NUMBERS.split(",")))
-"""The headers of an order's number. All fills of the order share it, so only a mapping makes it a reference."""
+"""The headers of an order's number. All fills of the order share it, so it cannot tell a second fill from the first."""
 
 VENUE_HEADERS: Final = frozenset(map(key_of, ("venue", "MIC", "Handelsplatz", "Börsenplatz", "交易场所")))
 """The descriptive headers that also give a side its place of trade. "Exchange" or "market" may mean the listing."""
@@ -338,6 +338,14 @@ class Unit(NamedTuple):
 
 
 NO_UNIT: Final = Unit()
+
+
+def factor_of(remark: str) -> int | None:
+    """Return the factor that a match of ``SCALED`` states, such as 1,000; None for lots and minor currency units."""
+    tokens = _TOKEN.findall(re.sub(r"\bT(?=EUR|USD|CHF|€)", "Tsd ", normalise_characters(remark)))
+    ends = (key[start:] for key in map(key_of, tokens) for start in (0, 3))  # As in EURmn.
+    power = next(filter(None, map(_POWERS.get, ends)), "2" * ("百" in remark))
+    return 10 ** int(power) if power else None
 
 
 @lru_cache(maxsize=256)

@@ -201,6 +201,7 @@ def test_a_mapping_decides(tmp_path: Path, changes: dict, format: dict, expected
         ('[values]\nparty = "Ann"', r"\[values.NAME\]"),
         ("[scale]\namount = 250", "scale cannot have 250"),
         ('references = "weekly"', "references cannot have 'weekly'"),
+        ('tolerance = "50%"', "cannot be above 10%"),
         ('zone = "Mars"', "there is no time zone"),
         ("[columns", "not TOML"),
     ],

@@ -41,6 +41,19 @@ def entered(report):
     return report.check().tables["trades"].new
 
 
+def test_a_second_fill_of_an_order_is_never_taken_for_the_first(desk):
+    desk.run().check()
+    header, format = f"Order ID;{HEADER}", Format(defaults=DEFAULTS)
+    first, other = (f"{number};{TODAY};Sell;10;10.50" for number in (71, 72))
+    assert "an earlier row has it too" in load(desk, format, [first, first], header=header).problems[0].cause
+    assert entered(load(desk, format, [first], header=header)) == 1
+    for fill, correct in (first, False), (first.replace("10", "20"), True):
+        [problem] = load(desk, format, [fill, other], header=header, correct=correct).problems
+        assert (problem.row, problem.column, "may be a second fill" in problem.cause) == (2, "Order ID", True)
+    confirmed = Format(defaults=DEFAULTS, columns={"Order ID": "reference"})
+    assert entered(load(desk, confirmed, [first, other], header=header)) == 1
+
+
 @pytest.mark.parametrize("ignore", [(), ("Trade Date", "Buy/Sell")])
 def test_trades_are_not_taken_for_holdings(tmp_path, ignore):
     text = f"Trade Date,Buy/Sell,ISIN,Quantity,Price\n{TODAY},Sell,{BOND},500,20.50"
@@ -194,7 +207,7 @@ def test_a_side_finds_its_rows_without_references_on_a_closed_network(desk):
 def test_an_open_order_is_not_a_trade(tmp_path, headers, other, lists_orders):
     rows = [f"{TODAY},Sell,1,50,T{at},{TODAY},{status}" for at, status in enumerate(("Open", "PENDING", other))]
     text = "\n".join([f"Trade Date,B/S,Qty,Amount,{headers}", *rows])
-    format = {"defaults": DEFAULTS, "columns": {headers.rpartition(",")[2]: "status", "Order ID": "reference"}}
+    format = {"defaults": DEFAULTS, "columns": {headers.rpartition(",")[2]: "status"}}
     refused = [(row, "unfilled order" in cause) for row, _, cause in problems(read(tmp_path, text, **format))]
     assert refused == [(2, True), (3, True)] * lists_orders
     decided = read(tmp_path, text, values={"status": {"Open": "skip", "PENDING": "new"}}, **format)

@@ -63,11 +63,9 @@ def test_skipped_rows_are_no_evidence(tmp_path):
 
 @pytest.mark.parametrize("references", ["", "unique", "daily"])
 @pytest.mark.parametrize("header", ["Order ID", "Auftrags-Nr", "委托编号"])
-def test_the_number_of_an_order_is_a_reference_only_by_a_mapping(tmp_path, header, references):
+def test_the_number_of_an_order_is_the_reference_only_without_a_better_one(tmp_path, header, references):
     text, format = blotter("Ccy", "EUR").replace("Ref", header), {"defaults": FIRMS, "references": references}
-    [(_, column, cause)] = problems(read(tmp_path, text, **format))
-    assert (column, "a second fill" in cause) == (header, True)
-    [(_, cells)] = read(tmp_path, text, columns={header: "reference"}, **format)
+    [(_, cells)] = read(tmp_path, text, **format)
     assert cells["reference"] == "T-0"
     [(_, cells)] = read(tmp_path, blotter(f"Ccy,{header}", "EUR,77"), **format)
     assert cells["reference"] == "T-0"
@@ -77,6 +75,63 @@ def test_a_prefix_does_not_make_a_cancellation_a_trade(tmp_path):
     text = blotter("Ccy", "EUR").replace("Buy", "Buy cancelled")
     [(_, _, cause)] = problems(read(tmp_path, text, defaults=FIRMS, values={"side": {"Buy*": "buy"}}))
     assert "suggests that the trade is cancelled" in cause
+
+
+@pytest.mark.parametrize(
+    ("status", "key", "cause"), [("Done, cancelled", "Done*", "is cancelled"), ("Amended", "A*", "means amend")]
+)
+def test_a_prefix_does_not_overrule_a_status(tmp_path, status, key, cause):
+    text = blotter("Ccy,Status", f'EUR,"{status}"')
+    assert cause in problems(read(tmp_path, text, defaults=FIRMS, values={"status": {key: "new"}}))[0][2]
+
+
+def test_a_default_action_does_not_overrule_a_remark(tmp_path):
+    text = blotter("Ccy,Remark", "EUR,", "EUR,Cancelled by phone")
+    assert [each[:2] for each in problems(read(tmp_path, text, defaults={**FIRMS, "action": "new"}))] == [(3, "Remark")]
+    assert problems(read(tmp_path, text, defaults={**FIRMS, "action": "cancel"})) == []
+
+
+def test_signs_do_not_overrule_a_side_that_is_left_out(tmp_path):
+    text, format = blotter("Ccy", "EUR").replace("Buy", "Sell"), {"defaults": FIRMS, "signed": True, "ignore": ["B/S"]}
+    assert "it says sell, but the quantity's sign means buy" in problems(read(tmp_path, text, **format))[0][2]
+    [(_, cells)] = read(tmp_path, text.replace(",10,", ",-10,"), **format)
+    assert cells["seller"] == "Ann"
+
+
+def test_a_default_currency_does_not_overrule_a_price_that_gives_the_amount(tmp_path):
+    defaults = {**FIRMS, "currency": "NOK"}
+    [(_, _, cause)] = problems(read(tmp_path, blotter("Price (USD),Fee", "69.90,1.00"), defaults=defaults))
+    assert "quantity times the price in USD, but the default currency is NOK" in cause
+    [(_, cells)] = read(tmp_path, blotter("Price (USD),Fee", "6.50,1.00"), defaults=defaults)
+    assert cells["currency"] == "NOK"
+
+
+def test_a_left_out_column_that_means_something_else_is_no_evidence(tmp_path):
+    text = blotter("Ccy", "USD").replace("Net Amount", "Net Amount (NOK)")
+    [(_, cells)] = read(tmp_path, text, defaults={**FIRMS, "currency": "NOK"}, ignore=["Ccy"])
+    assert cells["currency"] == "NOK"
+    text = blotter("Ccy,Trader", "EUR,S").replace("B/S", "Note")
+    [(_, cells)] = read(tmp_path, text, defaults={**FIRMS, "side": "buy"})
+    assert cells["buyer"] == "Ann"
+
+
+@pytest.mark.parametrize(
+    ("title", "format", "amount"),
+    [
+        ("Amounts in thousands", {"scale": {"amount": 1_000}}, "700000"),
+        ("单位：万元", {"scale": {"amount": 10_000}}, "7000000"),
+        ("Beträge in TEUR", {"scale": {"amount": 1_000}}, "700000"),
+        ("Fund size in millions", {"ignore": ["Fund size in millions"]}, "700"),
+        ("Amounts in thousands", {"scale": {"amount": 1}}, ""),
+        ("Amounts in millions", {"scale": {"amount": 1_000}}, ""),
+        ("Amounts in thousands", {"scale": {"quantity": 1_000}}, ""),
+        ("Amounts in cents", {"scale": {"quantity": 100}}, ""),
+    ],
+)
+def test_a_scale_must_be_the_one_that_a_title_states(tmp_path, title, format, amount):
+    found = read(tmp_path, f"{title}\n{blotter('Ccy', 'EUR')}", defaults=FIRMS, **format)
+    assert [each[:2] for each in problems(found)][:1] == [(1, "amount")] * (not amount)
+    assert not amount or found[0][1]["amount"] == amount
 
 
 def book(path, *cells):
@@ -93,6 +148,16 @@ def test_the_order_of_dates_does_not_excuse_a_swapped_cell(tmp_path):
     assert "day and month may be swapped" in problems(list(read_rows(swapped, format)))[0][2]
     [(_, cells)] = read_rows(book(tmp_path / "b.xlsx", "T", date(2026, 6, 10), "14/06/2026"), format)
     assert cells["trade_date"] == "2026-06-10"
+
+
+def test_date_cells_are_read_beside_an_ambiguous_date_that_stayed_a_text(tmp_path):
+    workbook = Workbook()
+    workbook.active.append([*HEADER.split(","), "Ccy"])
+    for cells in ("T-1", "12/06/2026", "16/06/2026"), ("T-2", date(2026, 2, 3), date(2026, 2, 5)):
+        workbook.active.append([*cells, "Buy", BOND, 10, 700, "EUR"])
+    workbook.save(path := tmp_path / "t.xlsx")
+    rows = read_rows(path, Format(dates="dmy", defaults=FIRMS))
+    assert [cells["trade_date"] for _, cells in rows] == ["2026-06-12", "2026-02-03"]
 
 
 @pytest.mark.parametrize(

@@ -197,9 +197,17 @@ def test_an_old_workbook_in_a_folder_is_not_passed_over(tmp_path: Path) -> None:
 def test_gb18030_that_is_also_utf8_and_a_soft_hyphen_are_refused(tmp_path: Path) -> None:
     text = "instrument,register,name\nXS9900000019,CSDC,茅台"
     assert "gb18030 or UTF-8" in problems(read(tmp_path, text.encode("gb18030"), encoding="gb18030"))[0][2]
-    assert "cp1252 or UTF-8" in problems(read(tmp_path, text.replace("茅台", "Föhre"), encoding="cp1252"))[0][2]
+    quoted = text.replace("茅台", "CAFÉ”").encode("cp1252")
+    assert "cp1252 or UTF-8" in problems(read(tmp_path, quoted, encoding="cp1252"))[0][2]
     assert read(tmp_path, text.encode("utf-8-sig"), encoding="gb18030")[0][1]["name"] == "茅台"
     assert "U+00AD" in problems(read(tmp_path, PLAIN.replace("T-1", "T-\xad1")))[0][2]
+
+
+@pytest.mark.parametrize(("name", "encoding"), [("茅台", "gb18030"), ("Föhre", "cp1252"), ("Ёлка", "cp1252")])
+def test_a_named_encoding_does_not_garble_utf8(tmp_path: Path, name: str, encoding: str) -> None:
+    text = f"instrument,register,name\nXS9900000019,CSDC,{name}"
+    assert read(tmp_path, text, encoding=encoding)[0][1]["name"] == name
+    assert "it is UTF-8" in problems(read(tmp_path, text, encodings={"t.csv": encoding}))[0][2]
 
 
 def test_what_a_spreadsheet_has_spoilt_is_refused(tmp_path: Path) -> None:

@@ -113,12 +113,19 @@ def test_trades_under_the_headers_of_holdings_are_not_drafted_as_holdings(tmp_pa
 
 @pytest.mark.parametrize(
     ("header", "meaning"),
-    [("Trade Reference Number", "reference"), ("Exec ID", "reference"), ("Order #", "ignore"), ("Order ID", "?")],
+    [("Trade Reference Number", "reference"), ("Exec ID", "reference"), ("Order #", "ignore")],
 )
 def test_only_the_number_of_a_trade_is_proposed_as_its_reference(tmp_path, header, meaning):
     text, _ = draft(tmp_path, f"{header},Date,B/S,ISIN,Qty,Net Amount,Ccy\n8801,2026-03-16,B,{BOND},10,504.00,EUR")
     assert f'"{header}" = "{meaning}"' in text
     assert ('references = "content"' in text) == (meaning == "ignore")
+
+
+@pytest.mark.parametrize(("second", "references"), [("72", ["71", "72"]), ("71", ["", ""])])
+def test_the_number_of_an_order_stays_the_reference_unless_it_repeats(tmp_path, second, references):
+    fills = (f"{number},2026-03-16,B,{BOND},10,504.00,EUR" for number in ("71", second))
+    text, rows = draft(tmp_path, "\n".join(["Order ID,Date,B/S,ISIN,Qty,Net Amount,Ccy", *fills]))
+    assert (questions(text), [cells["reference"] for _, cells in rows]) == ([], references)
 
 
 @pytest.mark.parametrize("entry", ["Sell short", "Buy to Open", "Buy cancelled", "Dividend reinvested", "融券回购"])
