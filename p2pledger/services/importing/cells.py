@@ -226,6 +226,8 @@ class Spelling:
         text, kind = cell[1] if is_flag else self._untyped(cell), VALUES_OF.get(column.name, "")
         values = self._values.get(kind, {})
         key = match_value(values, text) if column.kind == "word" else normalise_value(text)
+        if key and kind == "instrument" and key not in values and key.upper() in values:
+            key = key.upper()  # Messages and drafts show it so.
         if column.kind == "word" and key and key != normalise_value(text):
             _require_fitting_prefix(kind, text, key, values[key])
         text = _checked(column, text if key is None else values.get(key, text))

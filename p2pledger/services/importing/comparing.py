@@ -26,6 +26,7 @@ from p2pledger.primitives.names import AssetKind, asset_text, is_valid_isin, sug
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.importing.arithmetic import StatedAmounts
+from p2pledger.services.importing.listings import propose_from_ledger
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.quantities import resolve_holding
@@ -132,6 +133,7 @@ async def compare_positions(
             positions = _Positions(market, staging, format)
             await positions.read()
             result = Comparison() if staging.problem_count else await positions.compare(at, registers)
+            await propose_from_ledger(market, staging)
         return replace(
             result,
             problems=tuple(islice(staging.problems(), MAX_LISTED)),

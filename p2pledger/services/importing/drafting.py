@@ -47,7 +47,7 @@ _SETTINGS: Final = (
 _PER_ROW: Final = ("trade_date", "side", "quantity", "amount", "name")
 """The columns for which a draft offers no default."""
 _MAX_ASKED_CODES: Final = 3
-_MAX_RUNS: Final = 5
+_MAX_RUNS: Final = 6
 _USUAL_CYCLE: Final = "T+2"
 _PROPOSED: Final = "  # proposed"
 
@@ -176,7 +176,7 @@ class _Draft:
         defaults = {
             name: _USUAL_CYCLE if name == "settlement_date" else UNDECIDED
             for name in self._missing
-            if name not in ("table", "reference", *_PER_ROW)
+            if name not in ("table", "reference", *_PER_ROW) and not (name == "instrument" and self._asked)
         }
         offered = (f"# {line}" for line in _pairs(defaults))
         lines = [

@@ -20,7 +20,7 @@ _MAX_HEADER_LENGTH: Final = 200
 def words_of(header: str) -> str:
     """Return a header as lower-case words without accents: ``quantite totale`` for ``QuantitéTotale``."""
     spaced = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})", " ", header[:_MAX_HEADER_LENGTH])
-    letters = "".join(each for each in unicodedata.normalize("NFKD", spaced) if not unicodedata.combining(each))
+    letters = unicodedata.normalize("NFC", re.sub("[\u0300-\u036f]", "", unicodedata.normalize("NFKD", spaced)))
     return " ".join(re.findall(r"[^\W_]+|[#%]", letters.casefold()))
 
 
@@ -52,20 +52,21 @@ AMOUNT: Final = re.compile(
 NET_AMOUNT: Final = re.compile(r"\bnet|total|totaal|gesamt|settle|发生|清算|收付|受渡")
 _FEE: Final = (
     r"\bfees?\b|commis|\bcomm\b|brokerage|\bcosts\b|charges?\b|\btax|\blevy|\bduty|\bstamp|\bgst\b|\bvat\b|gebuh?e?h?r"
-    r"|entgelt|spesen|steuer|provision|frais|courtage|kurtasje|avgift|kosten|comisi|corretagem|prowizja|[费税費稅]|佣金|手数料"
+    r"|entgelt|spesen|steuer|provision|frais|courtage|kurtasje|avgift|kosten|belasting|spese|comisi|corretagem|prowizja|[费税費稅]|佣金|手数料"
 )
 FEE: Final = re.compile(_FEE)
 CHARGE: Final = re.compile(
     r"^(?!.*(?:price|after|before|incl|excl|net of|less|plus|pre ?tax|proceeds|value|profit|gain|cumul|ytd|rate|%"
-    rf"|\blot|nach|inkl|[含价率]|(?<![费税])金额)).*(?:{_FEE})"
+    rf"|percent|\bbps\b|\blot|nach|inkl|[含价率]|(?<![费税])金额)).*(?:{_FEE})"
 )
 """Matches the header of a fee or a tax, but not that of an amount which includes one."""
 INTEREST: Final = re.compile(r"accr|stuckzins|coupon couru|rateo|应计利息")
 RESULT: Final = re.compile(
     r"balance|saldo|solde|余额|残高|\bpn?l\b|\bp l\b|profit|gain|\bloss|result|reali[sz]ed|\bbasis\b|\bmtm\b|yield"
-    r"|盈亏|%|clos(?:e|ing) price|剩余|库存|underlying|strike|multiplier"
+    r"|\bbps\b|盈亏|%|clos(?:e|ing) price|剩余|库存|underlying|strike|multiplier"
 )
 """Matches running balances, results and other numbers that no payment includes."""
+RUNNING_TOTAL: Final = re.compile(r"^(?:total|running|cumulative) (?:shares|units|quantity)$")
 TRADE_DATE: Final = re.compile(
     r"trade|trans|exec|deal|activity|\brun\b|operat|negoci|handel|affars|ausfuhr|uitvoer|成交|交易|发生|約定"
 )
@@ -77,16 +78,16 @@ OTHER_DATE: Final = re.compile(
     r"|^(?:date )?time$"
 )
 REFERENCE: Final = re.compile(
-    r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument))"
+    r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument|exchange|market|price))"
     r"(?:.*(?:trade|trans|exec|deal|fill|confirm|contract|ticket).*(?:\bid|\bref|\bno\b|\bnr\b|num|#)|id$|.*referen[cz])"
 )
 IDENTIFIER: Final = re.compile(r"id$|\bref|\bno$|\bnr$|number|nummer|numero|#|[编序]号|番号")
 SECURITY_CODE: Final = re.compile(
     r"symbol|simbolo|ticker|cusip|sedol|\bwkn\b|\bepic\b|^code$|(?:security|stock|instrument|asset|fund) (?:code|id)"
-    r"|代码$(?<!股东代码)|代號|銘柄コード"
+    r"|codigo de negoc|代码$(?<!股东代码)|代號|銘柄コード"
 )
 SIDE: Final = re.compile(
-    r"side|type?\b|typ$|action|\bbuy|trans|activit|operat|\bsens\b|tipo|art$|\bcode|操作|业务|标志|類|区分"
+    r"side|type?\b|typ$|action|\bbuy|trans|activit|operat|\bsens\b|segno|tipo|art$|\bcode|操作|业务|标志|類|区分"
 )
 OWNER: Final = re.compile(
     r"account|\bacct|client|customer|owner|holder|portfolio|alloc|konto|depot|kunde|compte|\bconto|cuenta|\bconta\b"
@@ -118,6 +119,10 @@ SELL: Final = re.compile(
 )
 _NOT_LIVE: Final = r"cancel|\bcxl|void|storn|revers|correct|annul|anula|makul|reject|[撤废]|冲正"
 NO_LIVE_TRADE: Final = re.compile(_NOT_LIVE, re.IGNORECASE)
+REINVESTMENT: Final = re.compile(
+    r"reinvest|savings plan|sparplan|wiederanlage|herbeleg|récurrent|recurring", re.IGNORECASE
+)
+"""Matches an entry that is a purchase if its rows pay cash for units at a price."""
 NO_PLAIN_TRADE: Final = re.compile(
     rf"{_NOT_LIVE}|short|cover|\bto (?:open|close)|opening|closing|option|future|\bcall\b|\bput\b|\bcfd|repo\b|forex"
     r"|\bfx\b|currency|back\b|融|回购|信用",
@@ -128,6 +133,7 @@ _CASH_EVENT: Final = re.compile(
     "coupon|(?:credit|debit)?interests?"
     "|(?:custody|account|management)?fees?|(?:withholding)?tax|(?:forex|fx)(?:credit|debit)"
     "|cash(?:deposit|withdrawal)|zinsen|(?:ein|aus)zahlung|ausschuettung|utdelning|utbytte|udbytte|osinko"
+    "|.*(?:kaellskatt|kildeskatt?|quellensteuer|bronbelasting)|foreigntax(?:paid|withheld)?"
     "|(?:depot)?gebuehr(?:en)?|银行转(?:证券|存|取)|证券转银行|(?:红利|股息)入[账帐]|利息归本|股息红利税补缴"
 )
 """Matches the lookup key of a statement's entry that moves no securities, although it may state the units held."""

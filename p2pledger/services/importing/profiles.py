@@ -238,9 +238,9 @@ def find_witnesses(layout: Layout, format: Format, sample: Sample) -> Iterator[W
                 yield Witness(at, name, default, read_cell, layout.places.get("quantity", 0))
 
 
-def find_shown_currencies(layout: Layout, sample: Sample) -> tuple[str, ...]:
-    """Return the currencies of the unit that the amounts' header or all their cells show, as in ``Unit``."""
-    if (at := layout.places.get("amount")) is None:
+def find_shown_currencies(layout: Layout, sample: Sample, name: str = "amount") -> tuple[str, ...]:
+    """Return the currencies of the unit that a column's header or all its cells show, as in ``Unit``."""
+    if (at := layout.places.get(name)) is None:
         return ()
     if currencies := layout.headings[at].unit.currencies:
         return currencies

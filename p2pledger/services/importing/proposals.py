@@ -17,6 +17,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 from p2pledger.primitives.decimals import EXACT, exactly
+from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, is_empty, match_value, possible_dates
 from p2pledger.services.importing.layout import Layout
@@ -24,12 +25,15 @@ from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP
 from p2pledger.services.importing.profiles import Kind, Sample, find_shown_currencies, is_blank, read_isin
 from p2pledger.services.importing.roles import Roles, read_entry
 from p2pledger.services.importing.saved_tables import decimal_marks
+from p2pledger.services.importing.staging import Clues
 from p2pledger.services.importing.table import Rows
-from p2pledger.services.importing.vocabulary import CHARGE, NET, NOT_LIVE, WORDS, key_of
+from p2pledger.services.importing.vocabulary import CHARGE, DESCRIBES, NET, NOT_LIVE, WORDS, key_of
 
 _SAMPLE_ROWS: Final = 1_000
 _MAX_WORDS: Final = 3
 """A longer entry is a sentence about its row, and is proposed by its beginning."""
+_MAX_SETTLEMENT_DAYS: Final = 10
+"""With day and month swapped, a trade that settles a day later would take a month."""
 _ROUNDING: Final = Decimal("0.005")
 _ALL_CHARGES: Final = re.compile(".*(?:total|gesamt|summe|总|合计|fees|costs|charges|gebuehren|spesen|费用|手续费).*")
 
@@ -55,17 +59,17 @@ class SampleCollector:
         yield from rest
 
 
-def propose(layout: Layout, sample: Sample, format: Format) -> tuple[dict[str, str], dict[str, Any]]:
-    """Return the proposed meaning of headers, and the proposed settings by their keys in a mapping file.
+def propose(layout: Layout, sample: Sample, format: Format) -> tuple[dict[str, str], dict[str, Any], Clues | None]:
+    """Return the proposed meaning of headers, the proposed settings by their keys, and the questions for the ledger.
 
     A known header is among them if its values contradict it, or if it repeats other columns.
     """
     if not sample.rows:
-        return {}, {}
+        return {}, {}, None
     roles = Roles(layout, sample, format)
     if roles.table not in ("trades", "holdings"):
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        return {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}, {}
+        return {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}, {}, None
     proposal = _Proposal(layout.names, roles, sample, format)
     meanings = proposal.judge_columns()
     settings = proposal.judge_settings(meanings)
@@ -73,7 +77,7 @@ def propose(layout: Layout, sample: Sample, format: Format) -> tuple[dict[str, s
     has_positions = not columns.keys() <= set(layout.names)  # They must not apply to another kind of table.
     if roles.table != layout.table or "table" in layout.missing or has_positions:
         settings["table"] = roles.table
-    return columns, settings
+    return columns, settings, proposal.collect_clues()
 
 
 def _label(layout: Layout, meanings: dict[int, str], at: int) -> str:
@@ -103,7 +107,31 @@ class _Proposal:
                 proposed[at] = EMPTY
             elif self._only_describes(at, is_confirmed=is_confirmed):
                 proposed[at] = IGNORE
+            elif self._sample.is_empty(at) and hints.CHARGE.search(self._words[at]):  # Only other events fill it.
+                proposed[at] = EMPTY
         return proposed | charges | roles.proposed
+
+    def collect_clues(self) -> Clues | None:
+        layout, sample = self._layout, self._sample
+        at = layout.places.get("instrument")
+        if "instrument" in layout.missing:
+            unused = (at for at, each in enumerate(layout.headings) if each.meaning in (UNDECIDED, DESCRIBES))
+            return Clues(set(), {layout.label(at): sample.values(at) for at in unused if self._may_name(at)}, (), False)
+        shown = self._find_possible_currencies() * ("currency" in layout.missing)
+        lacks_amount = "amount" in layout.missing and "price" in layout.places and not self._find_open_numbers()
+        if at is None or not (shown or lacks_amount):
+            return None
+        given = self._format.values.get("instrument", {})
+        return Clues({given.get(text, text) for text in sample.values(at)}, {}, shown, lacks_amount)
+
+    def _may_name(self, at: int) -> bool:
+        """Return whether a column could name each row's security."""
+        is_filled = self._roles.table == "holdings" or all(self._sample.texts(at))
+        return is_filled and self._sample.kind(at) in (Kind.TEXT, Kind.NUMBER) and not self._roles.has_fractions(at)
+
+    def _find_open_numbers(self) -> list[int]:
+        numbers = (at for at in self._unknown if self._sample.kind(at) is Kind.NUMBER)
+        return [at for at in numbers if not self._only_describes(at, is_confirmed=False)]
 
     def _only_describes(self, at: int, *, is_confirmed: bool) -> bool:
         """Return whether a column cannot change what settles. ``is_confirmed``: the rows explain their payments."""
@@ -113,17 +141,22 @@ class _Proposal:
             return False
         if at == self._roles.side:
             return False
-        if hints.OWNER.search(words) and not hints.NO_OWNER.search(words):
+        if hints.OWNER.search(words) and not (hints.NO_OWNER.search(words) or self._roles.has_fractions(at)):
             return len(values) <= (len(sample.values(layout.places["party"])) if "party" in layout.places else 0)
         if hints.COUNTERPARTY.search(words):
-            return "counterparty" in layout.places
+            return "counterparty" in layout.places or self._roles.table == "holdings"
         if kind is Kind.NOTHING:  # Only the rows of other events fill it.
             return not hints.CHARGE.search(words) or is_confirmed
         if kind is Kind.DATE:
-            is_other = "settlement_date" in layout.places or hints.OTHER_DATE.search(words)
+            is_other = "settlement_date" in layout.places or hints.OTHER_DATE.search(words) or self._is_timestamp(at)
             return self._roles.table == "holdings" or ("trade_date" not in missing and bool(is_other))
         if kind is Kind.CURRENCY:
-            return self._roles.table == "holdings" or "currency" in layout.places or self._has_amount_unit()
+            return (
+                self._roles.table == "holdings"
+                or "currency" not in missing
+                or self._has_amount_unit()
+                or bool(self._find_shown_currency())
+            )
         if kind is Kind.NUMBER:
             if hints.RESULT.search(words) and not hints.QUANTITY.search(words):
                 return True
@@ -135,12 +168,28 @@ class _Proposal:
             if self._has_priced_net_amount() and not hints.CHARGE.search(words):
                 return True
             is_further_price = bool(hints.PRICE.search(words)) and "price" in layout.places
-            return is_confirmed or is_further_price or self._repeats_amount(at)
+            return is_confirmed or is_further_price or self._repeats_amount(at) or self._is_unrelated(at)
         if kind is Kind.SIDE:
             return "side" not in missing
         if "side" in missing and hints.SIDE.search(words):
             return False
-        return kind is Kind.TIME or "instrument" not in missing
+        return "instrument" not in missing or not self._may_name(at)
+
+    def _is_timestamp(self, at: int) -> bool:
+        """Return whether a column has the moments of the trades, which no settlement date has."""
+        texts = self._sample.texts(at)
+        return all(":" in text and "00:00:00" not in text and "12:00:00" not in text for text in texts)
+
+    def _is_unrelated(self, at: int) -> bool:
+        """Return whether a number is too large for a charge and unlike the amount, which the price confirms."""
+        places = self._layout.places
+        if not self._roles.is_unconverted or hints.CHARGE.search(self._words[at]):
+            return False
+        if not hints.RUNNING_TOTAL.search(self._words[at]) and hints.AMOUNT.search(self._words[at]):
+            return False
+        pairs = zip(self._sums([at]), self._sums([places["amount"]]), strict=True)
+        is_large = any(number > 2 * amount for number, amount in pairs)
+        return is_large or bool(hints.RUNNING_TOTAL.search(self._words[at]))
 
     def _has_priced_net_amount(self) -> bool:
         """Return whether the payment is stated, and the import will check it against quantity times price."""
@@ -272,10 +321,24 @@ class _Proposal:
         read = [possible_dates(text) for at in places for text in self._sample.values(at)]
         if not any(len(set(each.values())) > 1 for each in read) or any(len(each) == 1 for each in read):
             return ""
+        if settled := self._find_order_by_settlement():
+            return settled
         dated = [at for at in range(len(self._words)) if self._whole.kind(at) is Kind.DATE]
         readings = [possible_dates(text) for at in dated for text in self._whole.values(at)]
         proven = {order for each in readings if len(each) == 1 for order in each} - {""}
         return proven.pop() if len(proven) == 1 else ""
+
+    def _find_order_by_settlement(self) -> str:
+        """Return the only order in which every date exists, and every trade settles within days."""
+        places, orders = self._layout.places, []
+        columns = [self._sample.texts(places[name]) for name in ("trade_date", "settlement_date") if name in places]
+        rows = [[possible_dates(text) for text in row if not is_blank(text)] for row in zip(*columns, strict=True)]
+        for order in ("dmy", "mdy", "ymd"):
+            days = [[each.get("") or each.get(order, "") for each in row] for row in rows if row]
+            if all(map(all, days)):
+                gaps = (day_of_text(row[-1]) - day_of_text(row[0]) for row in days)
+                orders += [order] * all(0 <= gap <= _MAX_SETTLEMENT_DAYS for gap in gaps)
+        return orders[0] if len(orders) == 1 else ""
 
     def _find_decimal_mark(self) -> str:
         """Return the separator that other rows or columns prove, if the numbers that are read leave it open."""
@@ -285,9 +348,15 @@ class _Proposal:
         return self._whole.decimal_mark * is_open
 
     def _find_shown_currency(self) -> str:
-        """Return the currency that all amounts show, as in ``£5.00``. A sign such as ``$`` names none."""
-        shown = find_shown_currencies(self._layout, self._sample)
+        """Return the currency that all amounts or their prices show, as in ``£5.00``. A ``$`` names none."""
+        shown = self._find_possible_currencies()
         return shown[0] if len(shown) == 1 else ""
+
+    def _find_possible_currencies(self) -> tuple[str, ...]:
+        shown = find_shown_currencies(self._layout, self._sample)
+        if not shown and self._roles.is_unconverted:
+            return find_shown_currencies(self._layout, self._sample, "price")
+        return shown
 
     def _judge_signs(self, meanings: dict[int, str]) -> dict[str, Any]:
         """Return the conventions for signs that every row follows. A few negative rows may be reversals instead."""
@@ -316,21 +385,40 @@ class _Proposal:
             return {}
         terms = [whole.texts(places[each]) for each in ("instrument", "quantity") if each in places]
         moves: defaultdict[str, bool] = defaultdict(bool)
+        with_terms = set()
         for row, text in enumerate(whole.texts(places[name])):
             moves[text] |= "quantity" not in places or not any(is_blank(column[row]) for column in terms)
+            if "quantity" not in places or not all(is_blank(column[row]) for column in terms):
+                with_terms.add(text)
         given, proposed = self._format.values.get(name, {}), {}
         for text, moves_securities in moves.items():
             if key_of(text) in WORDS[name] or match_value(given, text) is not None:
                 continue
             side, end = hints.guess_side(text)
+            if side and text not in with_terms:
+                side = ""  # A payment such as "Share purchase credit" has neither a security nor a quantity.
             if side and name == "side":
                 is_sentence = len(text.split()) > _MAX_WORDS
                 is_safe = all(hints.guess_side(other)[0] == side for other in moves if other.startswith(text[:end]))
                 proposed[f"{text[:end]}*" if is_sentence and is_safe else text] = side
+            elif name == "side" and self._is_reinvestment(text, places[name]):
+                proposed[text] = "buy"
             elif not (side or hints.NO_LIVE_TRADE.search(text)):
                 if not moves_securities or hints.is_cash_event(text):
                     proposed[text] = SKIP
         return proposed
+
+    @exactly
+    def _is_reinvestment(self, entry: str, at: int) -> bool:
+        """Return whether an entry is named like a regular purchase, and its rows pay for units at a price."""
+        if not hints.REINVESTMENT.search(entry) or hints.NO_LIVE_TRADE.search(entry):
+            return False
+        rows = self._whole.select(text == entry for text in self._whole.texts(at))
+        counts, prices, amounts = (rows.numbers(self._layout.places.get(x)) for x in ("quantity", "price", "amount"))
+        settled = self._layout.places.get("settlement_date")
+        if not (counts and prices and amounts) or (settled is not None and not all(rows.texts(settled))):
+            return False
+        return all(count > 0 and price > 0 > paid for count, price, paid in zip(counts, prices, amounts, strict=True))
 
 
 def _agree(these: Sequence[Decimal], those: Sequence[Decimal]) -> bool:

@@ -213,7 +213,7 @@ class _Reader:
         rows = [row[:_MAX_HEADER_CELLS] for _, row in lines]
         at = max(range(len(rows)), key=lambda each: _count_words(rows[each]))
         layout = Layout(rows[at], self._format)
-        proposals, settings = propose(layout, Sample.of_body(rows[at + 1 :], layout, self._format), self._format)
+        proposals, settings, _ = propose(layout, Sample.of_body(rows[at + 1 :], layout, self._format), self._format)
         columns = {name: UNDECIDED for name in layout.names if name and not name[0].isdecimal()}
         self._staging.sheets.append(replace(sheet, columns=columns, proposals=proposals, proposed_settings=settings))
         self._staging.problem(source, 0, "", cause)
@@ -277,7 +277,9 @@ class _Reader:
         preview = preview_cells(self._staging, source, layout.table, format)
         is_in_doubt = len(preview) < min(table.count, 3) or source in self._staging.order_numbers
         if self._staging.problem_count > problem_count or is_in_doubt:
-            proposals, settings = propose(layout, Sample.of_body(collector.rows, layout, format), format)
+            proposals, settings, clues = propose(layout, Sample.of_body(collector.rows, layout, format), format)
+            if clues:
+                self._staging.clues[len(self._staging.sheets)] = clues
             summary = replace(summary, proposals=proposals, proposed_settings=settings)
         accounts = profile.values(layout.places["party"]) if "party" in layout.places else set()
         account = accounts.pop() if len(accounts) == 1 else ""

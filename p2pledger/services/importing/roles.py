@@ -19,13 +19,15 @@ from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
 from p2pledger.services.importing.profiles import Kind, Sample, find_contradictions, is_blank, read_side
-from p2pledger.services.importing.vocabulary import CHARGE, DESCRIBES, NET, WORDS, key_of
+from p2pledger.services.importing.vocabulary import CHARGE, CURRENCY_CODES, DESCRIBES, NET, WORDS, key_of
 
 _MIN_FITTING_SHARE: Final = 0.8
 _SLACK: Final = Decimal("0.05")
 """The share by which an amount may differ from quantity times price, beyond the row's charges."""
 _HALF: Final = Decimal("0.5")
 """The share of an amount that charges may explain. Any small number would otherwise fit."""
+_ROUNDING_SHARE: Final = Decimal("0.0005")
+"""The share of an amount that a rounded price may explain."""
 _HUNDREDTH: Final = Decimal("0.01")
 """The factor of a price in percent or in pence."""
 
@@ -43,6 +45,7 @@ class Roles:
 
     ``released`` are the columns that cannot have the meaning of their header. ``sample`` has only the rows of trades.
     ``side`` is the column that speaks of buying and selling, even if the mapping says that the table lists holdings.
+    ``is_unconverted``: each trade's amount is quantity times price, with or without its charges, at no rate.
     """
 
     def __init__(self, layout: Layout, sample: Sample, format: Format) -> None:
@@ -52,6 +55,7 @@ class Roles:
         self._meanings = [each.meaning for each in self._layout.headings]
         self.proposed: dict[int, str] = {}
         self.released: set[int] = set()
+        self.is_unconverted = False
         self.side = side = self._find_side()
         self.table = format.table or self._choose_table(layout, side)
         if format.table and layout.table not in ("", format.table):
@@ -82,7 +86,8 @@ class Roles:
         events = [at for at in dates if not hints.OTHER_DATE.search(self._words[at])]
         if len(events) > 1 and self._hinted(hints.SETTLEMENT_DATE, events):
             return "trades"
-        if events and any(each < 0 for at in counts for each in self.sample.numbers(at) or ()):
+        moved = (*counts, *self._having("amount"))
+        if events and any(each < 0 for at in moved for each in self.sample.numbers(at) or ()):
             return "trades"
         is_dated = any(len(self.sample.values(at)) > 1 or hints.TRADE_DATE.search(self._words[at]) for at in events)
         if is_dated or (events and len(self.sample.rows) < 2):
@@ -100,16 +105,21 @@ class Roles:
             elif meaning in ("side", "kind", "action", UNDECIDED, DESCRIBES):
                 is_hinted = meaning in ("side", "kind", "action") or bool(hints.SIDE.search(self._words[at]))
                 entries = [text for text in self.sample.texts(at) if is_hinted or len(text) > 1]
-                sides = [text for text in entries if read_entry(text, self._format)]
+                sides = [text for text in entries if self._may_be_trade(text, is_hinted=is_hinted)]
                 if sides and (is_hinted or 2 * len(sides) > row_count):
                     ranks[at] = (is_hinted, len(sides), meaning == "side", -max(map(len, sides)))
         return max(ranks, key=ranks.__getitem__, default=None)
+
+    def _may_be_trade(self, entry: str, *, is_hinted: bool = True) -> bool:
+        return bool(read_entry(entry, self._format) or (is_hinted and hints.REINVESTMENT.search(entry)))
 
     def _propose_for_trades(self, side: int | None) -> None:
         if side is not None:
             self._release(at for at in self._having("kind") if not self._has_words(at, "kind"))
             self._assign("side", side)
-            trades = self.sample.select(read_entry(text, self._format) for text in self.sample.texts(side))
+            entries = self.sample.texts(side)
+            trades = self.sample.select(read_entry(text, self._format) for text in entries)
+            trades = trades if trades.rows else self.sample.select(map(self._may_be_trade, entries))
             self.sample = trades if trades.rows else self.sample
         self._propose_instrument()
         self._propose_dates()
@@ -119,6 +129,7 @@ class Roles:
         for at in self._hinted(hints.INTEREST, self._free(Kind.NUMBER))[:1] * (not self._having("accrued_interest")):
             self._assign("accrued_interest", at)
         amount = self._propose_amount(quantity, price)
+        self.is_unconverted = self._is_unconverted(quantity, price, amount)
         self._propose_currencies(amount, price)
         if not self._having("status"):
             states = self._hinted(hints.STATE, self._free(Kind.TEXT))
@@ -130,7 +141,17 @@ class Roles:
         quantity, price = self._propose_quantity_and_price()
         if quantity is not None and price is not None and not self._having("market_value"):
             values = [at for at in self._free(Kind.NUMBER) if not hints.COST.search(self._words[at])]
-            self._assign("market_value", next((at for at in values if self._fits(quantity, price, at)), None))
+            fitting = (at for at in values if self._fits(quantity, price, at))
+            self._assign(
+                "market_value", next((at for at in fitting if not self._is_converted(quantity, price, at)), None)
+            )
+        if quantity is not None and price is not None:
+            self._release(at for at in self._having("market_value") if self._is_converted(quantity, price, at))
+
+    def _is_converted(self, quantity: int, price: int, value: int) -> bool:
+        """Return whether a holding's value needs the table's exchange rate. It then cannot check the quantity."""
+        has_rates = any(each not in (0, 1) for at in self._rates() for each in self.sample.numbers(at) or ())
+        return has_rates and self._fits(quantity, price, value) and not self._is_unconverted(quantity, price, value)
 
     def _propose_instrument(self) -> None:
         known, isins = self._having("instrument"), self._free(Kind.ISIN)
@@ -162,6 +183,7 @@ class Roles:
         known = [at for at in self._having("reference") if not self._layout.is_order_number(at)]
         hinted = self._hinted(hints.REFERENCE, self._free(Kind.TEXT, Kind.NUMBER))
         distinct = [at for at in hinted if self._may_identify(at) and self._is_distinct(at)]
+        distinct = [at for at in distinct if any(map(str.isdecimal, "".join(self.sample.values(at))))]
         if found := known or distinct:
             self._assign("reference", found[0])
         for at in filter(self._layout.is_order_number, self._having("reference")):
@@ -182,9 +204,15 @@ class Roles:
         if self.table == "trades" and not self._having("counterparty"):
             self._assign("counterparty", self._single(self._hinted(hints.COUNTERPARTY, names)))
         owners = [at for at in self._hinted(hints.OWNER, names) if not hints.NO_OWNER.search(self._words[at])]
-        owners = self._having("party") or [at for at in owners if all(self.sample.texts(at))]
+        owners = self._having("party") or [
+            at for at in owners if all(self.sample.texts(at)) and not self.has_fractions(at)
+        ]
         if owners and not self._having("seller"):
             self._assign("party", max(owners, key=lambda at: len(self.sample.values(at))))
+
+    def has_fractions(self, at: int) -> bool:
+        """Return whether a column has numbers with decimals, which identify nothing."""
+        return any(each != each.to_integral_value() for each in self.sample.numbers(at) or ())
 
     def _propose_quantity_and_price(self) -> tuple[int | None, int | None]:
         numbers = self._free(Kind.NUMBER)
@@ -254,9 +282,11 @@ class Roles:
         currency = self._currency_of(amount, columns)
         if currency is None and not has_unit:
             currency = self._single(self._having("currency") or general)
+        if currency is None and not has_unit and price is not None and self.is_unconverted:
+            currency = self._find_price_currency(price, columns)
         self._assign("currency", currency)
         others = [at for at in columns if at != currency and at not in self._having("currency")]
-        if not self._having("price_currency") and price is not None:
+        if not self._having("price_currency") and price is not None and not self._names_currency(price, currency):
             quoted = self._currency_of(price, others)
             quoted = self._single(self._hinted(hints.QUOTE_CURRENCY, others)) if quoted is None else quoted
             self._assign("price_currency", quoted)
@@ -264,6 +294,31 @@ class Roles:
             self._assign("charge_currency", self._single(self._hinted(hints.FEE, self._free(Kind.CURRENCY))))
         if not self._having("exchange_rate") and (self._having("price_currency") or has_unit):
             self._assign("exchange_rate", self._single(self._rates()))
+
+    def _find_price_currency(self, price: int, columns: Sequence[int]) -> int | None:
+        """Return the column that certainly has the price's currency. A security's own needs rates that are all 1."""
+        if self._names_currency(price):
+            return None
+        named = [at for at in columns if self._names_currency(price, at) or hints.PRICE.search(self._words[at])]
+        rates = {each for at in self._rates() for each in self.sample.numbers(at) or ()}
+        return self._single(named or self._hinted(hints.QUOTE_CURRENCY, columns) * (rates == {1}))
+
+    def _names_currency(self, number: int, column: int | None = None) -> bool:
+        """Return whether a header has a currency code, or another column's name, as ``Price in Account Currency``."""
+        if column is not None and " " in self._words[column] and self._words[column] in self._words[number]:
+            return True
+        return not CURRENCY_CODES.isdisjoint(self._layout.names[number].replace("(", " ").replace(")", " ").split())
+
+    @exactly
+    def _is_unconverted(self, quantity: int | None, price: int | None, amount: int | None) -> bool:
+        counts, prices, amounts = map(self.sample.numbers, (quantity, price, amount))
+        if not (counts and prices and amounts):
+            return False
+        for count, each, paid, charges in zip(counts, prices, amounts, self._charges(), strict=True):
+            distance = abs(abs(paid) - abs(count * each))
+            if min(distance, abs(distance - charges)) > _HUNDREDTH + abs(paid) * _ROUNDING_SHARE:
+                return False
+        return any(amounts)
 
     def _currency_of(self, number: int | None, columns: Sequence[int]) -> int | None:
         if number is None:

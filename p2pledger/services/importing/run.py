@@ -32,6 +32,7 @@ from p2pledger.services.importing.customers import warn_of_own_accounts
 from p2pledger.services.importing.holdings import Holdings
 from p2pledger.services.importing.instructions import Options
 from p2pledger.services.importing.invitations import write_invitations
+from p2pledger.services.importing.listings import propose_from_ledger
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, PartialMarket, Position
 from p2pledger.services.importing.mismatches import note_mismatches
@@ -213,6 +214,7 @@ class _Run:
             free.update(holdings.stated(State.NEW))
             await trades.check_funds(free)
         if self._staging.problem_count:
+            await propose_from_ledger(market, self._staging)
             return self._report(is_valid=False)
         if isinstance(self._sender, ApprovalSender) and self._standing.has_new_parties:
             why = "she alone would hold their keys"

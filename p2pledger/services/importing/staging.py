@@ -81,6 +81,20 @@ class Row(NamedTuple):
     data: Any
 
 
+class Clues(NamedTuple):
+    """The open questions of a table that the ledger's instruments may answer (``listings.py``).
+
+    ``codes`` name its securities. If no column does, ``candidates`` has the texts of those that might, by header.
+    ``possible_currencies`` are those of the amounts' sign, if the table lacks a currency. ``lacks_amount``: only its
+    prices give the payments.
+    """
+
+    codes: set[str]
+    candidates: dict[str, set[str]]
+    possible_currencies: tuple[str, ...]
+    lacks_amount: bool
+
+
 class Staging:
     """The staged rows of one run. One thread at a time may use it."""
 
@@ -95,6 +109,8 @@ class Staging:
         self.problem_count = 0
         self.sheets: list[Sheet] = []
         self.unknown: dict[str, dict[str, None]] = {}
+        self.clues: dict[int, Clues] = {}
+        """The open questions of ``sheets``, by position."""
         self.order_numbers: dict[int, str] = {}
         """The sources whose references are the numbers of orders, each with that column's header."""
 

@@ -207,7 +207,8 @@ VENUE_HEADERS: Final = frozenset(map(key_of, ("venue", "MIC", "Handelsplatz", "B
 
 _ACTIONS: Final = _words(
     new="new, N, NEWM, NEWT, add, live, active, open, booked, confirmed, affirmed, matched, executed, filled, done, "
-    "pending, settled, OK, neu, aktiv, offen, gebucht, bestätigt, ausgeführt, abgerechnet, abgewickelt, "
+    "complete, completed, pending, settled, OK, "
+    "neu, aktiv, offen, gebucht, bestätigt, ausgeführt, abgerechnet, abgewickelt, "
     "新增, 新建, 正常, 有效, 成交, 已成, 已成交, 已确认, 待结算, 已结算, 待交收, 已交收",
     amend="amend, amended, amendment, AMND, correct, corrected, correction, CORR, modify, modified, replace, rebook, "
     "rebooked, Korrektur, korrigiert, Änderung, geändert, Berichtigung, 更正, 已更正, 修改, 已修改, 更改",
@@ -253,6 +254,12 @@ CURRENCY_NAMES: Final = {
     "港币": "HKD",
     "港元": "HKD",
     "日元": "JPY",
+    "円": "JPY",
+    "₹": "INR",
+    "R$": "BRL",
+    "A$": "AUD",
+    "CA$": "CAD",
+    "NZ$": "NZD",
 }
 CURRENCY_CODES: Final = frozenset({*ISO_CURRENCIES.split(), *MINOR_UNITS, "CNH"})
 """The codes that are currencies at the end of a header. Other words of three capitals, such as INT, may not be."""
@@ -270,7 +277,7 @@ _POWERS: Final = _words(
     **{"6": "mm, mn, mio, million, millions, Millionen, 百万", "7": "千万", "9": "bn, billion, billions, Mrd"},
 )
 _FILLERS: Final = _words(
-    count="in, of, Stk, St, Stück, Nom, nominal, shares, shs, units, pcs, 股, 张, 份",
+    count="in, of, Stk, St, Stück, Nom, nominal, shares, shs, units, pcs, 股, 张, 份, 株",
 )
 _TOKEN: Final = re.compile(r"[百千]?万|[千亿]|[^\s.,'/百千万亿€£$¥]+\$?|[^\s.,'/]")
 LOTS: Final = re.compile(r"\blots?\b|\bcontracts\b|\bKontrakte\b|手(?![方续])", re.IGNORECASE)

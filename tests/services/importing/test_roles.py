@@ -135,6 +135,58 @@ def test_an_entry_that_moves_securities_in_another_way_is_a_question(tmp_path, e
     assert questions(text) == [f'"{entry}" = "?"']
 
 
+@pytest.mark.parametrize(
+    ("cells", "is_bought"), [("0.5,50.40,-25.20", True), ("0.5,50.40,25.20", False), ("0.5,,", False)]
+)
+def test_a_reinvestment_is_a_purchase_if_it_pays_for_its_units(tmp_path, cells, is_bought):
+    rows = f"2026-03-16,Buy,{BOND},EUR,10,50.40,-504.00\n2026-03-17,Reinvest,{BOND},EUR,{cells}"
+    text, _ = draft(tmp_path, f"Date,Action,ISIN,Ccy,Qty,Price,Amount\n{rows}")
+    assert ('"Reinvest" = "buy"' in text, questions(text)) == (is_bought, ['"Reinvest" = "?"'] * (not is_bought))
+
+
+def test_savings_plans_of_one_day_are_not_drafted_as_holdings(tmp_path):
+    rows = (f"2026-03-16,Savings plan,{code},2,25.20,-50.40,EUR,Done" for code in (BOND, NOTE))
+    _, found = draft(tmp_path, "\n".join(["date,type,isin,shares,price,amount,currency,state", *rows]))
+    assert terms(found) == [f"2026-03-16 Ann {code} 2 50.4 EUR" for code in (BOND, NOTE)]
+
+
+def test_the_name_of_an_exchange_is_no_reference(tmp_path):
+    text, _ = draft(tmp_path, f"Reference market,Date,B/S,ISIN,Qty,Net Amount,Ccy\nN1,2026-03-16,B,{BOND},10,504,EUR")
+    assert '"Reference market" = "ignore"' in text
+
+
+@pytest.mark.parametrize(
+    ("settled", "traded"), [("05/03/26", "2026-03-03"), ("03/05/26", "2026-03-03"), ("03/03/26", "")]
+)
+def test_the_days_until_settlement_show_the_order_of_dates(tmp_path, settled, traded):
+    header = "Trade Date,Settle Date,B/S,ISIN,Qty,Net Amount,Ccy"
+    text, rows = draft(tmp_path, f"{header}\n03/03/26,{settled},B,{BOND},10,504.00,EUR")
+    assert bool(questions(text)) == (not traded)
+    assert not traded or (rows[0][1]["trade_date"], rows[0][1]["settlement_date"]) == (traded, "2026-03-05")
+
+
+@pytest.mark.parametrize(
+    ("header", "cells", "is_proposed"),
+    [
+        ("Unit Cost Price (CHF),Cash Flow", "50.40,-504.00", True),
+        ("Unit Cost Price (CHF),Cash Flow", "50.40,-520.00", False),
+        ("Price,Price Ccy Code,Cash Flow", "50.40,CHF,-504.00", True),
+        ("Price,Instrument Currency,Cash Flow", "50.40,CHF,-504.00", False),
+    ],
+)
+def test_an_amount_has_the_currency_of_the_price_that_gives_it(tmp_path, header, cells, is_proposed):
+    _, rows = draft(tmp_path, f"Date,B/S,ISIN,Qty,{header}\n2026-03-16,B,{BOND},10,{cells}")
+    assert (terms(rows) == [f"2026-03-16 Ann {BOND} 10 504 CHF"]) == is_proposed
+    assert is_proposed or all(isinstance(row, Problem) for row in rows)
+
+
+def test_a_converted_value_neither_checks_nor_owns_a_position(tmp_path):
+    text = f"ISIN,Units,Price,FX Rate,Market Value,Depotanteil\n{BOND},300,10.00,0.90,2700.00,12.5"
+    drafted, _ = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert '"Market Value" = "ignore"' in drafted
+    assert '"Depotanteil" = "ignore"' in drafted
+
+
 def test_a_fee_beside_a_gross_amount_leaves_the_payment_open(tmp_path):
     text, rows = draft(tmp_path, f"Date,B/S,ISIN,Qty,Price,Broker Fee,Total,Ccy\n2026-03-16,B,{BOND},10,50,2,500,EUR")
     assert [line.partition(" = ")[0] for line in questions(text)] == ["# charges"]

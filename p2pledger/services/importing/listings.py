@@ -1,0 +1,110 @@
+"""Proposes what the ledger's instruments establish, for the draft of a mapping.
+
+They give the security of a ticker, a name or a national number, the column that has such codes, the currency of a
+shared sign such as ``$``, and the notation of a share's price. A file is never read so without a mapping, since a
+sender's ticker may mean another security than the ledger's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from p2pledger.client.access.remote import table_rows
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.market.conditions.instruments import InstrumentRow
+from p2pledger.primitives.names import AssetKind, asset_text
+from p2pledger.services.importing.cells import normalise_value
+from p2pledger.services.importing.market import Market
+from p2pledger.services.importing.profiles import read_currency
+from p2pledger.services.importing.quantities import PENCE_MARKETS
+from p2pledger.services.importing.report import Sheet
+from p2pledger.services.importing.staging import Clues, Staging
+from p2pledger.services.importing.vocabulary import PER_UNIT, UNITS
+
+_NATIONAL_NUMBER: Final = re.compile(r"(?:US|CA|GB00|IE00|DE000)(.+)\d")
+"""Matches an ISIN that contains a CUSIP, a SEDOL or a WKN."""
+_MIN_KNOWN_SHARE: Final = 0.8
+
+
+async def propose_from_ledger(market: Market, staging: Staging) -> None:
+    """Add to the proposals of the sheets of holdings and trades."""
+    unknown = staging.unknown.get("instrument", {})
+    if not (unknown or staging.clues):
+        return
+    listings = _Listings(market)
+    await listings.load()
+    for at, sheet in enumerate(staging.sheets):
+        if sheet.table in ("holdings", "trades"):
+            sheet = await listings.add_settings(sheet, staging.clues[at]) if at in staging.clues else sheet
+            staging.sheets[at] = listings.add_securities(sheet, unknown)
+
+
+class _Listings:
+    def __init__(self, market: Market) -> None:
+        self._market = market
+        self._by_label: defaultdict[str, set[bytes]] = defaultdict(set)
+        self._currencies: dict[bytes, str] = {}
+
+    async def load(self) -> None:
+        rows: dict[bytes, bytes] = {}
+        with suppress(RequestFailed):  # A closed network may hide them.
+            rows = (await table_rows(self._market.client, (InstrumentRow.table,)))[1][InstrumentRow.table]
+        for asset, line in self._market.assets.items():
+            if line.kind != AssetKind.SECURITY:
+                continue
+            labels = [line.name]
+            if number := _NATIONAL_NUMBER.fullmatch(asset_text(asset).partition("@")[0]):
+                labels.append(number[1])
+            if asset in rows:
+                description = InstrumentRow.decode(rows[asset])
+                labels.append(description.ticker)
+                self._currencies[asset] = description.currency
+            for label in labels:
+                self._by_label[normalise_value(label).upper()].add(asset)
+
+    def _find(self, text: str) -> bytes | None:
+        """Return the only security that a cell can mean."""
+        code = normalise_value(text).upper()
+        found = self._market.namesakes(code) or list(self._by_label.get(code, ()))
+        return found[0] if len(found) == 1 else None
+
+    def add_securities(self, sheet: Sheet, codes: Collection[str]) -> Sheet:
+        """Translate unknown codes. A security in none of the trades' currencies may be another market's namesake."""
+        paid_in = set(filter(None, map(read_currency, sheet.totals))) if sheet.table == "trades" else set()
+        found = {
+            code: asset_text(asset)
+            for code in codes
+            if (asset := self._find(code))
+            and not (paid_in and asset in self._currencies and self._currencies[asset] not in paid_in)
+        }
+        if not found:
+            return sheet
+        values = sheet.proposed_settings.get("values", {})
+        values = {**values, "instrument": {**found, **values.get("instrument", {})}}
+        return replace(sheet, proposed_settings={**sheet.proposed_settings, "values": values})
+
+    async def add_settings(self, sheet: Sheet, clues: Clues) -> Sheet:
+        known = {
+            header: assets
+            for header, texts in clues.candidates.items()
+            if len(assets := set(filter(None, map(self._find, texts)))) >= _MIN_KNOWN_SHARE * len(texts)
+        }
+        if known and all(each == next(iter(known.values())) for each in known.values()):
+            return replace(sheet, proposals={**sheet.proposals, next(iter(known)): "instrument"})
+        assets = set(filter(None, found := [self._find(code) for code in clues.codes]))
+        if not assets or None in found:
+            return sheet
+        quotations = [await self._market.quotation(asset) for asset in assets]
+        currencies = {each.currency for each in quotations}
+        settings: dict[str, Any] = dict(sheet.proposed_settings)
+        if len(currencies) == 1 and all(currencies) and currencies <= set(clues.possible_currencies):
+            settings["defaults"] = {**settings.get("defaults", {}), "currency": min(currencies)}
+        is_plainly_priced = all(currencies) and currencies.isdisjoint(PENCE_MARKETS.values())
+        if clues.lacks_amount and is_plainly_priced and all(each.quantity_type == UNITS for each in quotations):
+            settings["price_type"] = PER_UNIT
+        return replace(sheet, proposed_settings=settings)

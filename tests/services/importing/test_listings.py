@@ -1,0 +1,62 @@
+"""A draft takes from the ledger's instruments what they establish, and no more."""
+
+import pytest
+
+from p2pledger.services.importing import Format, compare_positions_sync, import_market_sync
+from p2pledger.services.importing.drafting import try_draft
+from tests.services.importing.files import questions
+from tests.services.importing.imports import BOND, TODAY, started
+
+SHARE, FOREIGN = "XS9900000027", "XS9900000035"
+FIRMS = {"party": "broker-1", "counterparty": "broker-2", "settlement_date": "T+2"}
+INSTRUMENTS = f"""instrument,register,name,currency,ticker,cfi
+USD,ICBC,Dollar,,,
+{BOND},CSDC,Osier 2031,USD,OS31,DBFTFB
+{SHARE},CSDC,Sallow Rail,USD,SLW,ESVUFR
+{FOREIGN},CSDC,Quince Foods,CAD,QNC,ESVUFR"""
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("listings")
+    with started(folder) as cluster:
+        (path := folder / "instruments.csv").write_text(INSTRUMENTS)
+        import_market_sync(path, cluster.directory).check()
+        yield cluster.directory
+
+
+def draft(folder, directory, header, *rows):
+    lines = [f"Date,B/S,{header}", *(f"{TODAY},Buy,{row}" for row in rows)]
+    (path := folder / "t.csv").write_text("\n".join(lines))
+    return try_draft(lambda x: import_market_sync(path, directory, dry_run=True, format=x), Format(defaults=FIRMS))[0]
+
+
+def test_tickers_and_a_dollar_sign_need_no_question(tmp_path, directory):
+    text = draft(tmp_path, directory, "Symbol,Qty,Price,Amount", "SLW,10,$5.00,$50.00")
+    assert questions(text) == [], text
+    assert f'"SLW" = "{SHARE}@CSDC"' in text
+    assert '"currency" = "USD"' in text
+
+
+@pytest.mark.parametrize("rows", [["SLW,10,5.00,50.00"], ["SLW,10,$5.00,$50.00", "QNC,10,$5.00,$50.00"]])
+def test_a_currency_needs_a_sign_and_securities_that_agree(tmp_path, directory, rows):
+    assert questions(draft(tmp_path, directory, "Symbol,Qty,Price,Amount", *rows))[0] == '# "currency" = "?"'
+
+
+def test_a_ticker_in_another_currency_may_be_a_namesake(tmp_path, directory):
+    assert questions(draft(tmp_path, directory, "Symbol,Qty,Amount,Ccy", "QNC,10,50.00,USD")) == ['"QNC" = "?"']
+
+
+@pytest.mark.parametrize(("code", "is_proposed"), [("SLW", True), ("OS31", False)])
+def test_only_a_share_is_known_to_be_priced_per_unit(tmp_path, directory, code, is_proposed):
+    text = draft(tmp_path, directory, "Symbol,Qty,Price,Ccy", f"{code},10,99.50,USD")
+    assert ('\nprice_type = "unit"' in text) == is_proposed
+
+
+def test_names_show_the_column_of_securities(tmp_path, directory):
+    (path := tmp_path / "t.csv").write_text("Paper,Region,Units,Price\nSallow Rail,North,300,5\nQuince Foods,West,20,7")
+    format = Format(defaults={"party": "broker-1"})
+    text, comparison = try_draft(lambda each: compare_positions_sync(path, directory, format=each), format)
+    assert questions(text) == [], text
+    stated = {each.asset: each.in_file for each in comparison.breaks if each.in_file}
+    assert stated == {f"{SHARE}@CSDC": 300, f"{FOREIGN}@CSDC": 20}
