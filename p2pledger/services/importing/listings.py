@@ -10,13 +10,9 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Collection
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from p2pledger.client.access.remote import table_rows
-from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.services.importing.cells import normalise_value
 from p2pledger.services.importing.market import Market
@@ -51,17 +47,14 @@ class _Listings:
         self._currencies: dict[bytes, str] = {}
 
     async def load(self) -> None:
-        rows: dict[bytes, bytes] = {}
-        with suppress(RequestFailed):  # A closed network may hide them.
-            rows = (await table_rows(self._market.client, (InstrumentRow.table,)))[1][InstrumentRow.table]
+        await self._market.load_descriptions()
         for asset, line in self._market.assets.items():
             if line.kind != AssetKind.SECURITY:
                 continue
             labels = [line.name]
             if number := _NATIONAL_NUMBER.fullmatch(asset_text(asset).partition("@")[0]):
                 labels.append(number[1])
-            if asset in rows:
-                description = InstrumentRow.decode(rows[asset])
+            if description := await self._market.description(asset):
                 labels.append(description.ticker)
                 self._currencies[asset] = description.currency
             for label in labels:

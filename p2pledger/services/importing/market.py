@@ -68,6 +68,7 @@ _COUNTED_CLASSES: Final = ("E", "C", "R")
 """The CFI categories that are quoted in units: equities, funds and rights (ISO 10962)."""
 _PAGE: Final = 1_000
 _MAX_SUGGESTIONS: Final = 200
+_MAX_SINGLE_DESCRIPTIONS: Final = 32
 _READS_IN_FLIGHT: Final = 32
 
 
@@ -111,6 +112,7 @@ class Market:
         self._by_local_code: defaultdict[str, set[bytes]] = defaultdict(set)
         self._quoted_in: dict[bytes, str] = {}
         self._descriptions: dict[bytes, InstrumentRow | Describe | None] = {}
+        self._has_all_descriptions = False
         self._quotations: dict[bytes, Quotation] = {}
         self._is_readable: dict[bytes, bool] = {}
         self._suggestions: dict[str, str] = {}
@@ -302,10 +304,20 @@ class Market:
 
     async def description(self, asset: bytes) -> InstrumentRow | Describe | None:
         """Return an asset's reference data, from the ledger or the files."""
+        if asset not in self._descriptions and len(self._descriptions) >= _MAX_SINGLE_DESCRIPTIONS:
+            await self.load_descriptions()
         if asset not in self._descriptions:
             row = None if asset in self.absent else (await self.client.row(InstrumentRow.table, asset)).value
             self._descriptions[asset] = InstrumentRow.decode(row) if row else None
         return self._descriptions[asset]
+
+    async def load_descriptions(self) -> None:
+        """Read the reference data of all assets in pages, which costs far less than a proven row for each."""
+        if not self._has_all_descriptions:
+            rows = await rows_of_kind(self.client, InstrumentRow.table, b"")
+            for asset in self.assets.keys() - self._descriptions.keys():
+                self._descriptions[asset] = InstrumentRow.decode(rows[asset]) if asset in rows else None
+            self._has_all_descriptions = True
 
     async def quotation(self, asset: bytes) -> Quotation:
         """Return how an asset is quoted, by its row among the instruments or else by its CFI code."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.services.importing import Format, compare_positions_sync, import_market_sync
+from p2pledger.services.importing import Format, compare_positions_sync, import_market_sync, market
 from p2pledger.services.importing.drafting import try_draft
 from tests.services.importing.files import questions
 from tests.services.importing.imports import BOND, TODAY, started
@@ -51,6 +51,13 @@ def test_a_ticker_in_another_currency_may_be_a_namesake(tmp_path, directory):
 def test_only_a_share_is_known_to_be_priced_per_unit(tmp_path, directory, code, is_proposed):
     text = draft(tmp_path, directory, "Symbol,Qty,Price,Ccy", f"{code},10,99.50,USD")
     assert ('\nprice_type = "unit"' in text) == is_proposed
+
+
+def test_descriptions_count_alike_when_they_are_read_in_pages(tmp_path, directory, monkeypatch):
+    monkeypatch.setattr(market, "_MAX_SINGLE_DESCRIPTIONS", 0)
+    # Only its CFI code shows that this nominal, which is worth par, counts shares.
+    (path := tmp_path / "t.csv").write_text(f"Account,ISIN,Nominal,Market Value\nbroker-1,{SHARE},300,300")
+    assert [each.in_file for each in compare_positions_sync(path, directory).breaks if each.in_file] == [300]
 
 
 def test_names_show_the_column_of_securities(tmp_path, directory):
