@@ -66,6 +66,42 @@ def test_a_purchase_leaves_the_bonds_that_older_covered_sales_need(older, bonds,
     assert is_first(world, bonds) == expected
 
 
+@pytest.mark.parametrize(("bonds", "expected"), [(15, True), (14, False)])
+def test_a_newer_sale_holds_no_purchase_back(bonds, expected):
+    """The purchase ranks between a sale of 5 bonds and one of 9."""
+    world = opened()
+    older = trade(world, "dave", "bob", 5)
+    purchase = sell(world, "dealer", dvp("dave", "dealer", 10, 100)[::-1])
+    newer = trade(world, "dave", "carol", 9)
+    settled(world)
+    world.do([Issue(BOND, DAVE, bonds), Issue(CASH, DEALER, 100)], "issuer", "icbc")
+    assert settled(world, older, purchase, newer) == [True, expected, not expected]
+
+
+@pytest.mark.parametrize("is_older_urgent_in_cash", [False, True])
+def test_the_older_trade_goes_first_if_two_priorities_contradict_each_other(is_older_urgent_in_cash):
+    """Dave sells twice to the dealer. The bonds and the money arrive together, and suffice for one trade."""
+    world = opened()
+    older = sell(world, "dealer", dvp("dave", "dealer", 10, 100))
+    newer = sell(world, "dealer", dvp("dave", "dealer", 10, 99)[::-1])
+    by_cash, by_bonds = (older, newer) if is_older_urgent_in_cash else (newer, older)
+    world.do([SetPriority(by_cash, DEALER, True), SetPriority(by_bonds, DAVE, True)], "dealer", "dave")
+    settled(world)
+    world.do([Issue(BOND, DAVE, 10), Issue(CASH, DEALER, 100)], "issuer", "icbc")
+    assert settled(world, older, newer) == [True, False]
+
+
+@pytest.mark.parametrize(("bonds", "expected"), [(10, [True, False, False]), (20, [True, True, True])])
+def test_a_group_leaves_the_bonds_that_an_older_sale_needs(bonds, expected):
+    """The broker has no money. It buys 10 bonds from Dave, and sells them to Carol."""
+    world = opened()
+    older = trade(world, "dave", "bob", 10)
+    group = sell(world, "broker", dvp("dave", "broker", 10, 100)[::-1]), trade(world, "broker", "carol", 10, 101)
+    settled(world)
+    credit(world, bonds)
+    assert settled(world, older, *group) == expected
+
+
 # Pauses
 
 
