@@ -86,6 +86,7 @@ def test_a_plain_transfer_to_the_application_is_refused(sandbox):
     assert balance(sandbox) == 0
 
 
+@pytest.mark.quick_cases("zero", "steps", "exit")
 @pytest.mark.parametrize("how", ["zero", "float", "key", "value", "steps", "dict", "list", "self", "exit"])
 def test_a_mistake_refuses_only_its_call(sandbox, how):
     with pytest.raises(Refused) as raised:
@@ -99,6 +100,7 @@ def test_a_new_value_can_be_built_from_a_stored_one(sandbox):
     assert sandbox.query("get", key="row").value == {"items": [1, 2], "old": {"items": [1]}}
 
 
+@pytest.mark.quick_cases("ring-80", "get-", "put-c1")
 @pytest.mark.parametrize(
     ("method", "arguments"), [("ring", "80"), ("setup", ""), ("get", ""), ("put", "c1"), ("put", "81a36b657901")]
 )

@@ -233,6 +233,7 @@ class App(Application):
 """
 
 
+@pytest.mark.quick_cases("deepcopy-9", "asdict-10")
 @pytest.mark.skipif(not core.compiled, reason="only the compiled core can turn specialised calls off")
 @pytest.mark.parametrize("rules", [9, 10])
 @pytest.mark.parametrize("how", ["asdict", "chain", "deepcopy", "equal", "merge", "repr"])
@@ -430,6 +431,9 @@ class App(Application):
 """
 
 
+@pytest.mark.quick_cases(
+    "ctx.store.get('a')-OSError", "ctx.balance('EUR@BANK')-MemoryError", "ctx.emit('a')-RecursionError"
+)
 @pytest.mark.parametrize("error", [OSError, MemoryError, RecursionError])
 @pytest.mark.parametrize(
     "use",

@@ -19,6 +19,7 @@ def draw_key(random):
     return tuple(parts)
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("seed", range(3))
 def test_the_store_acts_like_a_sorted_dict(seed):
     random, books, expected = Random(seed), Books(Sandbox(["alice"]).state), {}

@@ -60,6 +60,7 @@ def test_a_set_with_items_of_equal_rank_has_no_order(tmp_path):
         sandbox.call("run_0", by="alice", n=2)
 
 
+@pytest.mark.quick_cases("a == b")
 @pytest.mark.parametrize("use", ["a == b", "a in [b]", "[a].index(b)", "sorted([[a], [b]])", "Page([a]) == Page([b])"])
 def test_collections_that_contain_themselves_are_not_compared(tmp_path, use):
     """Python would recurse in C until the block's stack is full, which takes seconds and half a gigabyte."""
@@ -94,6 +95,7 @@ def test_endless_recursion_in_c_uses_all_steps(tmp_path, use):
     assert results_of(sandbox, calls) == ["application_failed"] * 2 + ["block_full"]
 
 
+@pytest.mark.quick_cases("10-copy.deepcopy(json.loads('[' * 500 + ']' * 500))")
 @pytest.mark.parametrize(
     ("rules", "use"),
     [(9, "a == b"), (10, "copy.deepcopy(json.loads('[' * 500 + ']' * 500))"), (10, "a == b")],
@@ -132,6 +134,7 @@ class App(Application):
 """
 
 
+@pytest.mark.quick_cases("time.time()-ctx.time_ms")
 @pytest.mark.parametrize(
     ("value", "why"),
     [

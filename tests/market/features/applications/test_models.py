@@ -46,6 +46,7 @@ def test_models_are_validated_compared_and_dumped_without_a_worker(tmp_path):
     ]
 
 
+@pytest.mark.quick_cases("Order(lines=range(3_000_000))-LimitExceeded", "Ticket()-outlives the call")
 @pytest.mark.parametrize(
     ("body", "problem"),
     [
@@ -60,6 +61,10 @@ def test_the_work_and_the_state_of_a_model_are_limited(tmp_path, body, problem):
         Sandbox(["alice"], application=write_models(tmp_path, body=body)).call("run", by="alice")
 
 
+@pytest.mark.quick_cases(
+    "TAGS = TypeAdapter(frozenset[str])-TAGS has a set",
+    "class Post(BaseModel): slug: str = Field(pattern=re.compile('(a+)+'))-Post has a pattern",
+)
 @pytest.mark.parametrize(
     ("definition", "problem"),
     [

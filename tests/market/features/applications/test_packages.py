@@ -146,6 +146,7 @@ def test_a_sandbox_refuses_what_the_commands_refuse(tmp_path):
     Sandbox(["alice"], application=write(tmp_path / "test_c.py", f"import pytest\n{source}")).call("run", by="alice")
 
 
+@pytest.mark.quick_cases("environ.get('FEE')")
 @pytest.mark.parametrize(
     "use", ["environ.get('FEE')", "Path('rates')", "Thread()", "socket.socket()", "'FEE' in environ"]
 )
