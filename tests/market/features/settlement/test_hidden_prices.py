@@ -15,6 +15,7 @@ DIRECT = "a>b 7 shares, b>a 700 price, b>tax 2 charge"
     [
         pytest.param(DEALT, "a>b 7 shares, sse>a 1390 price", True, id="the sum of two prices"),
         pytest.param(DIRECT, "a>b 7 shares, b>a 700", False, id="only a charge is hidden"),
+        pytest.param("a>b 7 shares, b>a 700", "a>b 7 shares, b>a 700", False, id="nothing is hidden"),
     ],
 )
 @pytest.mark.parametrize("is_closed", [False, True], ids=["open", "closed"])

@@ -56,7 +56,8 @@ def test_the_charges_of_a_late_report_must_fit_the_limits_but_are_not_counted(fe
     world.do(limits, *ALL)
     charges = [leg("alice", payee, CASH, fee) for payee, fee in zip(("sse", "court"), fees, strict=False)]
     send(world, report := venue_trade(*charges, settle_day=TODAY))
-    assert state_of(world, report) == ("linked" if is_linked else "rejected")
+    is_rejected = state(world, report.id).processing is Processing.REJECTED
+    assert (state_of(world, report) == "linked", is_rejected) == (is_linked, not is_linked)
     assert world.free("sse", CASH) + world.free("court", CASH) == sum(fees) * is_linked
     assert [line.used for line in lines_of(world)] == [0] * len(limits)
 
