@@ -7,6 +7,7 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
+import trio
 
 from p2pledger import sync
 from p2pledger.client.access.keyfiles import KeyFile
@@ -290,6 +291,29 @@ def test_an_approval_outlasts_a_file_draft_on_a_busy_network(tmp_path):
             while ledger.transfer("broker-2", "broker-3", CASH, 1).check().height <= expiry + 20:
                 pass
             assert ben.approve(ben.approval(request.id)).status == "executed"
+
+
+@pytest.mark.slow
+def test_two_clerks_cannot_affirm_one_instruction_at_once(cluster, clerks, tmp_path, monkeypatch):
+    Firms(cluster, tmp_path).load(BUYER, "B,2,30").check()
+    ann, post, requests = clerks[0], ApprovalQueue.post, []
+    digest = ann("instruction", "show", "B")["digest"]
+    words = f"instruction affirm --instruction B --by {SELLER} --legs {digest} --own-reference A-1 --for-approval"
+    affirm = "affirm", {"instruction": "B", "account": SELLER, "legs": digest, "own_reference": "A-2"}
+
+    async def post_after_ann(queue, *arguments, **options):
+        monkeypatch.undo()
+        requests.append(await trio.to_thread.run_sync(ann, *words.split()))
+        return await post(queue, *arguments, **options)
+
+    with sync.connect(tmp_path / "ben") as ben:
+        monkeypatch.setattr(ApprovalQueue, "post", post_after_ann)
+        with pytest.raises(InvalidInput, match="affirms the same instruction") as refusal:
+            ben.request_approval([payment(1), affirm])
+        [waiting] = ben.approvals(SELLER)
+        assert (refusal.value.code, waiting.id.hex()) == ("already_booked", requests[0]["id"])
+        ben.reject(waiting)
+        assert ben.request_approval([affirm], once="A-2").id == ben.request_approval([affirm], once="A-2").id
 
 
 def test_a_step_is_described_by_the_terms_that_it_signs(cluster, tmp_path):

@@ -411,13 +411,20 @@ def send_operation(
         await require_no_rival_side(client, operations, warn)
         return operations, names
 
+    step_salts: list[bytes] = []
+
     async def build(client: Client) -> list[list[Operation]]:
+        if names_booking(name, texts):
+            from p2pledger.client.api.preparing.affirming import fetch_step_salt
+
+            step_salts[:] = [await fetch_step_salt(client, await known_names(client, remote, name, texts), texts)]
         return [(await asked_for(client))[0]]
 
     if for_approval:
         if sign:
             raise InvalidInput("--for-approval cannot be used with --sign", code="usage")
-        request_approval(remote, build, node, timeout, as_json, by=texts.get("by", ""), once=once, content=request)
+        terms = {"once": once, "content": request, "step_salts": step_salts}
+        request_approval(remote, build, node, timeout, as_json, by=texts.get("by", ""), **terms)
         return
     if draft is not None:
 

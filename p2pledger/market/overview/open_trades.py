@@ -100,10 +100,11 @@ class _Queue:
         )
         affirming = [each for each in actions if each.action.startswith("affirm")]
         answers = self._pending.answers(key, row, affirming[0].account) if affirming else []
-        if self._pending.is_answered(key, row, answers):
-            actions = tuple(each for each in actions if each not in affirming)
+        prepared = {each: self._pending.request_affirming(key, row, each.account) for each in affirming}
+        is_answered = self._pending.is_answered(key, row, answers)
+        actions = tuple(each for each in actions if not (each in affirming and (is_answered or prepared[each])))
         naming = (each for side in (key, *row.followers) for each in self._pending.requests_naming(side))
-        requests = tuple(sorted({*naming, *(each.request for each in answers)}))
+        requests = tuple(sorted({*naming, *(each.request for each in answers), *filter(None, prepared.values())}))
         is_in = {
             "breaks": (is_ours and near) or row.conflict or (wait and wait.task == "correct_instruction"),
             "affirm": affirming,

@@ -175,6 +175,16 @@ class Affirmation:
 
 
 @dataclass(frozen=True, slots=True)
+class AffirmationSalt:
+    """The salt, in hexadecimal, for a ``unique`` step with an affirmation.
+
+    The ledger then refuses a colleague's step for the same instruction.
+    """
+
+    salt: str
+
+
+@dataclass(frozen=True, slots=True)
 class PlaceOfTrade:
     """Where an instruction's trade was made: at ``venue``, at no venue (``otc``), or neither if nobody has said.
 

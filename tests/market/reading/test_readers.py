@@ -240,6 +240,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "firm_trade": (trade.id, ALICE, 0),
         "own_sides": (ALICE, "A-1"),
         "affirmation": (waiting.id, ALICE, "A-1", "", b""),
+        "affirmation_salt": (waiting.id, ALICE),
         "side_status": (trade.id,),
         "place_of_trade": (trade.id,),
         "instruction_entries": ((encode(replace(trade, reference="T", own_reference="").values()),),),

@@ -50,7 +50,7 @@ SINGLE = {
     "recovery reorganisation repo book book_status book_terms trading_order hash_lock instruction_terms side_status",
     "one payment, by at most 192 offers": "route",
     "the instructions in the question": "instruction_entries",
-    "one own reference": "affirmation own_sides",
+    "one own reference": "affirmation affirmation_salt own_sides",
     "one instruction's place of trade, or one asset's venues": "place_of_trade venue_names",
     "one offering or campaign": "campaign offering",
     "one program, file or run; a trace has pages of its own (programs/test_views.py)": "program program_file "

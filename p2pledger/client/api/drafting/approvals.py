@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from datetime import timedelta
@@ -27,8 +28,10 @@ from p2pledger.client.api.drafting.draft_stamps import KEYED_DRAFTS_HINT, requir
 from p2pledger.client.api.drafting.drafts import Draft, format_columns
 from p2pledger.client.api.drafting.posted import PostedDrafts, deadline_ms
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
-from p2pledger.client.api.outcomes import Outcome
+from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.client.api.preparing.amendments import require_separate_records
+from p2pledger.client.api.preparing.mentions import Mentions, PlainCall
+from p2pledger.client.api.preparing.own_sides import names_booking
 from p2pledger.client.api.preparing.party_cache import run_with_display
 from p2pledger.client.api.preparing.references import resolve_identifier
 from p2pledger.client.api.preparing.signers import no_signers_error
@@ -219,12 +222,14 @@ class ApprovalQueue:
         draft_ids: Sequence[bytes] = (),
         separate: bool = False,
         is_key_automatic: bool = False,
+        step_salts: Sequence[bytes] = (),
     ) -> ApprovalRequest:
         """Request approval for the first signer of which a key is local. A step that needs others posts a draft.
 
         ``content`` identifies the call for ``once``. The default is a digest of the operations. ``who`` names the
         only signer to consider. ``draft_ids`` has the ID of each step that comes from a draft, and else is empty there.
         ``is_key_automatic`` means that ``once`` only recognises an interrupted command, and names no payment.
+        ``step_salts`` has the unique salt of each step that affirms with an own reference, and else is empty there.
         """
         if any(isinstance(x, FulfilEscrow) and x.preimage for each in transactions for x in with_drafts_expanded(each)):
             what = "a request would publish the hash lock's secret before it claims the escrow"
@@ -254,10 +259,10 @@ class ApprovalQueue:
             stamp_steps = partial(with_request_key, self.client, transactions, signers, once, by, expires_ms)
             transactions = await self._read(stamp_steps)
         steps = []
-        for operations, accounts, draft in zip_longest(transactions, signers, draft_ids):
+        for operations, accounts, draft, step_salt in zip_longest(transactions, signers, draft_ids, step_salts):
             post = PostDraft(by, os.urandom(16), encode_operations(operations), expires_ms, separate)
             is_own = len(accounts) == 1 or isinstance(operations[0], DRAFT_OPERATIONS)
-            named = draft or (b"" if separate else _signed_draft(operations)) or post.salt
+            named = draft or step_salt or (b"" if separate else _signed_draft(operations)) or post.salt
             steps.append((named[:16], operations if is_own else (post, SignDraft(post.id, by))))
         is_further = separate or is_key_chosen
         if not (first or is_further or Gate.EQUAL_STEPS.applies(self.client.genesis.rules)):
@@ -267,11 +272,14 @@ class ApprovalQueue:
         for operations in () if first else transactions:
             if not isinstance(operations[0], DRAFT_OPERATIONS):  # Those answer a draft that is already posted.
                 await self._read(partial(confirm_disclosure, self.client, operations, self.warn))
-        unique = {draft[:16] for draft in draft_ids}
+        unique = {each[:16] for each in (*draft_ids, *step_salts)}
         key = b"" if first else await self._key_to_hold(once, transactions)
-        return await self.get(
-            first or await self.post(by, salt, steps, expires_ms, note, unique, key, separate=is_further)
-        )
+        try:
+            posted = first or await self.post(by, salt, steps, expires_ms, note, unique, key, separate=is_further)
+        except Refused as refusal:
+            _require_first_affirmation(refusal.outcome, step_salts)
+            raise
+        return await self.get(posted)
 
     async def _is_in_force(self, gate: Gate) -> bool:
         return await self._read(partial(self.client.signing_clock.is_in_force, gate))
@@ -467,6 +475,16 @@ def _equal_step_error(what: str) -> InvalidInput:
     )
 
 
+def _require_first_affirmation(refusal: Outcome, step_salts: Sequence[bytes]) -> None:
+    """Raise InvalidInput ``already_booked`` if a step was refused because another affirms the same instruction."""
+    found = re.match("step ([0-9]+) is already", refusal.rule)
+    affirming = {number for number, salt in enumerate(step_salts, 1) if salt}
+    if found and int(found[1]) in affirming:
+        why = "that request affirms the same instruction"
+        hint = "Approve or reject that one. For a further trade, enter your side"
+        raise InvalidInput(refusal.rule, why=why, hint=hint, code="already_booked") from None
+
+
 def _key_of_drafts(identifiers: Iterable[bytes]) -> str:
     return b"".join(sorted(identifiers)).hex()
 
@@ -539,14 +557,16 @@ class ApprovalCalls(LedgerBase):
         """
         transactions, content, by = [], sha256(), ""
         failure: InvalidInput | None = None
-        for step in steps:
+        salts = [b""] * len(steps)
+        for at, step in enumerate(steps):
             if isinstance(step, Draft):
                 transactions.append(await unsigned_operations(step, self.client))
                 content.update(digest_of(transactions[-1]))
                 continue
-            build = partial(self._build_operations, self._normalise_operations([step]))
+            call = self._normalise_operations([step])
             try:
-                transactions.append(await self._read_with_retry(build))
+                salts[at] = await self._fetch_step_salt(call)
+                transactions.append(await self._read_with_retry(partial(self._build_operations, call)))
             except InvalidInput as error:  # The first request may have ended the step's subject.
                 if not once:
                     raise
@@ -560,7 +580,7 @@ class ApprovalCalls(LedgerBase):
             try:
                 require_separate_records(transactions, "step")
                 return await queue.prepare(
-                    transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids
+                    transactions, self._now_ms, deadline, note, once, digest, draft_ids=draft_ids, step_salts=salts
                 )
             except InvalidInput as error:  # An ended subject has no signers.
                 failure = error
@@ -597,6 +617,16 @@ class ApprovalCalls(LedgerBase):
         queue = await self._approval_queue(timeout_s)
         await queue.reject(request.line, reason, steps)
         return await queue.get(request.id)
+
+    async def _fetch_step_salt(self, call: PlainCall) -> bytes:
+        """Return the unique salt of a step that affirms with an own reference; empty for any other step."""
+        name, fields = call[0]
+        if not names_booking(name, fields):
+            return b""
+        from p2pledger.client.api.preparing.affirming import fetch_step_salt
+
+        fetch = partial(fetch_step_salt, self.client, fields=fields)
+        return await self._read_with_retry(partial(self._resolver.run, fetch, Mentions(call).accounts))
 
     async def _approval_queue(self, timeout_s: float = 60.0) -> ApprovalQueue:
         names = await self._read_with_retry(partial(self._resolver.display_names, fresh=True))

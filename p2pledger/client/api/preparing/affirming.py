@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final, cast
 
@@ -26,7 +27,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.notation.parser import parse_operation
 from p2pledger.primitives.notation.values import Names, parse_scalar
-from p2pledger.primitives.responses.matching import Affirmation, InstructionTerms
+from p2pledger.primitives.responses.matching import Affirmation, AffirmationSalt, InstructionTerms
 from p2pledger.primitives.schema.fields import Account, Switch, Text
 
 _HINTS: Final = {
@@ -39,23 +40,8 @@ _HINTS: Final = {
 
 async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, Any]) -> Instruct | CorrectInstruction:
     """Return the operation for the fields of ``affirm`` with an own reference. Raises InvalidInput."""
-    own_reference = fit_own_reference(
-        parse_scalar(Text("own_reference", 0, 64), fields.get("own_reference", ""), names)
-    )
     common_reference = parse_scalar(Text("common_reference", 0, 35), fields.get("common_reference", ""), names)
-    if not own_reference.strip():
-        raise InvalidInput("the own reference of your booking is missing", code="missing_field")
-    given = {name: value for name, value in fields.items() if name not in EXTRA_FIELDS["affirm"]}
-    names = await names_with_accounts(client, names, [given.get("account"), fields.get("venue")])
-    if isinstance(text := given.get("instruction"), str) and not is_full_id(text) and "account" in given:
-        own = await fetch_own_sides(client, parse_scalar(Account("account"), given["account"], names), own_reference)
-        senders = {own.firm, *(side.sender for side in own.lines)}
-        given["instruction"] = await resolve_instruction(
-            client, names, text, party=own.firm, rather=lambda line: line.by not in senders, either_side=True
-        )
-    wanted = cast("Affirm", parse_operation("affirm", given, names))
-    if wanted.separate:
-        raise InvalidInput("an own reference already says which trade this is", hint="Omit separate", code="usage")
+    wanted, own_reference, names = await _resolve(client, names, fields)
     theirs = (await client.instruction_terms(wanted.instruction)).statement
     operation = await fetch_affirmation(client, theirs, wanted.account, own_reference, common_reference)
     legs = [Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in theirs.legs]
@@ -71,6 +57,36 @@ async def build_affirmation(client: Queries, names: Names, fields: Mapping[str, 
     if isinstance(operation, CorrectInstruction):
         names.echo(f"this corrects your side {own_reference}, instruction {operation.instruction.hex()[:16]}")
     return operation
+
+
+async def fetch_step_salt(client: Queries, names: Names, fields: Mapping[str, Any]) -> bytes:
+    """Return the unique salt for an approval request's step with this affirmation. Call it before building that."""
+    wanted, _, _ = await _resolve(client, names, fields)
+    salt = (await client.view(AffirmationSalt, "affirmation_salt", wanted.instruction, wanted.account)).statement.salt
+    if not re.fullmatch("[0-9a-f]{32}", salt):
+        raise PeerFault("the node returned no salt", code="malformed")
+    return bytes.fromhex(salt)
+
+
+async def _resolve(client: Queries, names: Names, fields: Mapping[str, Any]) -> tuple[Affirm, str, Names]:
+    """Return the plain affirmation that the fields describe, their own reference, and names with their accounts."""
+    own_reference = fit_own_reference(
+        parse_scalar(Text("own_reference", 0, 64), fields.get("own_reference", ""), names)
+    )
+    if not own_reference.strip():
+        raise InvalidInput("the own reference of your booking is missing", code="missing_field")
+    given = {name: value for name, value in fields.items() if name not in EXTRA_FIELDS["affirm"]}
+    names = await names_with_accounts(client, names, [given.get("account"), fields.get("venue")])
+    if isinstance(text := given.get("instruction"), str) and not is_full_id(text) and "account" in given:
+        own = await fetch_own_sides(client, parse_scalar(Account("account"), given["account"], names), own_reference)
+        senders = {own.firm, *(side.sender for side in own.lines)}
+        given["instruction"] = await resolve_instruction(
+            client, names, text, party=own.firm, rather=lambda line: line.by not in senders, either_side=True
+        )
+    wanted = cast("Affirm", parse_operation("affirm", given, names))
+    if wanted.separate:
+        raise InvalidInput("an own reference already says which trade this is", hint="Omit separate", code="usage")
+    return wanted, own_reference, names
 
 
 async def fetch_affirmation(

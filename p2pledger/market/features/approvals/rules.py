@@ -374,14 +374,21 @@ def expire_approval(books: Books, block: BlockContext, reference: bytes) -> int:
     return 1 + (len(steps) + len(salts)) // 4 + hashed_bytes // _HASHED_BYTES_PER_UNIT
 
 
-def _claim_salt(books: Books, operation: AddApprovalStep, number: int) -> None:
-    key = UniqueStep.key(operation.by, operation.salt)
-    other = books.row(UniqueStep, key)
-    if other and (row := books.row(ApprovalRow, ApprovalRow.key(other.approval))):
+def find_unique_step(books: Books, account: bytes, salt: bytes) -> tuple[str, bytes]:
+    """Return ``pending`` or ``executed`` and the request, if a unique step has this salt. Both are empty otherwise."""
+    step = books.row(UniqueStep, UniqueStep.key(account, salt))
+    if step and (row := books.row(ApprovalRow, ApprovalRow.key(step.approval))):
         for status, steps in (("pending", row.pending_steps), ("executed", row.executed_steps)):
-            if other.number in steps:
-                raise Refused(Reason.BAD_APPROVAL, f"step {number} is already {status} in {other.approval.hex()[:16]}")
-    books.put(UniqueStep, key, UniqueStep(operation.approval, number))
+            if step.number in steps:
+                return status, step.approval
+    return "", b""
+
+
+def _claim_salt(books: Books, operation: AddApprovalStep, number: int) -> None:
+    status, request = find_unique_step(books, operation.by, operation.salt)
+    if status:
+        raise Refused(Reason.BAD_APPROVAL, f"step {number} is already {status} in {request.hex()[:16]}")
+    books.put(UniqueStep, UniqueStep.key(operation.by, operation.salt), UniqueStep(operation.approval, number))
 
 
 def _claim_business(books: Books, operation: AddApprovalStep, digest: bytes, number: int) -> None:

@@ -6,15 +6,19 @@ import pytest
 
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import decode_operation
-from p2pledger.primitives.market.instructions import SetHold, own_reference_salt
+from p2pledger.primitives.market.approvals import DecideApproval, ExecuteApproved
+from p2pledger.primitives.market.instructions import Cancel, SetHold, own_reference_salt
 from p2pledger.primitives.responses.firm_trade import FirmTrade
-from p2pledger.primitives.responses.matching import Affirmation
+from p2pledger.primitives.responses.matching import Affirmation, AffirmationSalt
 from p2pledger.primitives.responses.open_trades import OpenTrades
 from tests.market.closing import close
+from tests.market.days.day import PAYING_AGENT
 from tests.market.days.market import ACCOUNTS
 from tests.market.features.approvals.requests import requesting
-from tests.market.features.settlement.priced import founded, read_legs, report, send, side, status
+from tests.market.features.settlement.fails import run
+from tests.market.features.settlement.priced import corrected, founded, read_legs, report, send, side, status
 from tests.market.reading.queries import seen
+from tests.market.small_market import key
 from tests.market.trading import TODAY, at
 
 A, B = ACCOUNTS["a"], ACCOUNTS["b"]
@@ -85,6 +89,22 @@ def test_a_side_that_differs_from_a_venues_trade_keeps_the_charge_that_it_adds(w
     assert (correction.legs, status(world, own)) == (read_legs(f"{SALE}, a>tax 3")[0], "linked")
 
 
+def test_no_correction_is_proposed_that_changes_the_legs_of_a_side_with_a_paying_agent(world):
+    own, other = (
+        side(*firms, f"a>b 7 shares, b>{PAYING_AGENT} {price} price") for firms, price in (("ab", 707), ("ba", 700))
+    )
+    send(world, own, other)
+    with pytest.raises(NoView, match="your side OWN-a has a paying agent"):
+        affirming(world, other, chosen=own.id)
+
+
+def test_a_pending_correction_answers_the_trade(world):
+    send(world, own := side("a", "b", WRONG), other := side("b", "a", SALE))
+    world.do(requesting(A, [[affirming(world, other, chosen=own.id)]], at(TODAY + 1)), "a")
+    with pytest.raises(NoView, match="your side OWN-a of this trade awaits approval"):
+        affirming(world, other, "A-2")
+
+
 def test_equal_trades_await_approval_until_each_has_one_side(world):
     def request(target, own_reference):
         posting = requesting(
@@ -112,6 +132,69 @@ def test_equal_trades_await_approval_until_each_has_one_side(world):
     with pytest.raises(NoView, match="awaits approval"):
         affirming(world, first, "A-3")
     assert affirming(world, first, "A-1").own_reference == "A-1", "a repeat is left to the request's own checks"
+
+
+def prepared(world, target, own_reference, account=A):
+    """Return the operations of a request that affirms in the present state, and its side."""
+    salt = seen(world, AffirmationSalt, "affirmation_salt", target.id, account, reader="a").salt
+    answer = seen(world, Affirmation, "affirmation", target.id, account, own_reference, "", b"", reader="a")
+    own, expires_ms = decode_operation(answer.operation), world.now_ms + 60_000
+    return requesting(A, [[own]], expires_ms, own_reference_salt(own_reference), [bytes.fromhex(salt)]), own
+
+
+def execute(world, request, own):
+    world.do([ExecuteApproved(request[0].id, A, 1, (key("a").public_key,)), own], "a")
+
+
+@pytest.mark.parametrize("is_executed", [False, True])
+@pytest.mark.parametrize(
+    ("target", "account"),
+    [
+        pytest.param(side("b", "a", SALE), A, id="another firm's side"),
+        pytest.param(report(SALE), A, id="a venue's trade"),
+        pytest.param(side("a/2", "a/1", "a/1>a/2 7 shares, a/2>a/1 700"), ACCOUNTS["a/1"], id="two customers"),
+    ],
+)
+def test_of_two_affirmations_that_are_prepared_at_once_the_second_is_refused(world, target, account, is_executed):
+    send(world, target)
+    (first, own), (second, _) = (prepared(world, target, each, account) for each in ("A-1", "A-2"))
+    world.do(first, "a")
+    if is_executed:
+        execute(world, first, own)
+    world.refuse("bad_approval", second, "a")
+
+
+@pytest.mark.parametrize("ending", ["rejected", "expired", "cancelled"])
+def test_an_affirmation_that_came_to_nothing_blocks_no_later_one(world, ending):
+    send(world, target := side("b", "a", WRONG))
+    request, own = prepared(world, target, "A-1")
+    world.do(request, "a")
+    send(world, corrected(target, SALE))
+    assert trades(world)[target.id].approvals == (request[0].id,), "the step was prepared for other terms"
+    assert ("affirm_own", A) not in actions(trades(world)[target.id])
+    if ending == "rejected":
+        world.do(DecideApproval(request[0].id, A, False), "a")
+    elif ending == "expired":
+        run(world, request[0].expires_ms + 1)
+    else:
+        execute(world, request, own)
+        world.do(Cancel(own.id, A), "a")
+    assert ("affirm_own", A) in actions(trades(world)[target.id])
+    (request, own), (rival, _) = (prepared(world, target, each) for each in ("A-2", "A-3"))
+    world.do(request, "a")
+    world.refuse("bad_approval", rival, "a")
+    execute(world, request, own)
+    assert status(world, own) == "matched"
+
+
+def test_each_customer_of_one_broker_affirms_their_trade_on_a_venue(world):
+    send(world, trade := report("a/1>a/2 7 shares, a/2>a/1 700"))
+    requests = [prepared(world, trade, f"A-{number}", ACCOUNTS[f"a/{number}"]) for number in (1, 2)]
+    for request, _ in requests:
+        world.do(request, "a")
+    for request, own in requests:
+        execute(world, request, own)
+        assert status(world, own) == "linked"
 
 
 def test_a_broker_holds_a_customers_trade_once_and_knows_the_firm_that_signed_the_other_side(world):

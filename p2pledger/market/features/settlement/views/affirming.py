@@ -17,7 +17,12 @@ from p2pledger.market.conditions.retired import require_not_retired
 from p2pledger.market.features.settlement.indexes import REFERENCES
 from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, principal_legs
 from p2pledger.market.features.settlement.legs.fees import visible_legs
-from p2pledger.market.features.settlement.legs.labels import comparison_legs, foreign_legs, needed_labels
+from p2pledger.market.features.settlement.legs.labels import (
+    comparison_legs,
+    foreign_legs,
+    has_agents_price,
+    needed_labels,
+)
 from p2pledger.market.features.settlement.matching.comparing import must_state
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched, Situation, legs_of
 from p2pledger.market.features.settlement.trade.parts import is_live
@@ -36,7 +41,7 @@ from p2pledger.market.features.settlement.views.own_references import (
     has_retired_side,
     spelling_subjects,
 )
-from p2pledger.market.features.settlement.views.pending_steps import PendingSteps
+from p2pledger.market.features.settlement.views.pending_steps import PendingSteps, current_round, is_within_firm
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
@@ -54,7 +59,7 @@ from p2pledger.primitives.market.instructions import (
     corrected_terms,
 )
 from p2pledger.primitives.market.sides import build_side
-from p2pledger.primitives.responses.matching import Affirmation
+from p2pledger.primitives.responses.matching import Affirmation, AffirmationSalt
 from p2pledger.primitives.schema.amendments import with_guard
 
 
@@ -109,6 +114,7 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         raise NoView("not_affirmable", f"with its charges, your side would have more than {MAX_CORRECTED_LEGS} legs")
     terms = terms._replace(common_reference=references[0] if references else "", legs=legs)
     if side:
+        _require_changeable_legs(read, side, legs)
         operation: Instruct | CorrectInstruction = _correction(read, side, target.row, terms)
     else:
         operation = _new_side(read.books, account, own_reference, target.row, terms)
@@ -116,6 +122,14 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
     if is_link and read.block.has(Gate.PLACE_OF_TRADE):
         operation = replace(operation, venue=target.row.place_of_trade)
     return Affirmation(encode(operation.values()), signer_of(read.books, operation.by), is_link)
+
+
+def affirmation_salt(read: Reading, fields: Fields) -> AffirmationSalt:
+    """The unique salt for the step of an approval request that affirms an instruction. Read it before the
+    affirmation."""
+    target, account = _read_instruction(read, fields.binary("instruction", 32)), fields.binary("account", 32)
+    read.scope.require("the approval requests of", [signer_of(read.books, account)])
+    return AffirmationSalt(current_round(read.books, *target, account).salt.hex())
 
 
 def unbooked_key(read: Reading, identifier: bytes, trade: InstructionRow, account: bytes) -> TradeKey | None:
@@ -138,11 +152,10 @@ def _read_instruction(read: Reading, identifier: bytes) -> _Instruction:
 
 def _own_accounts(read: Reading, target: _Instruction, account: bytes) -> set[bytes]:
     """Return the accounts of the affirming firm. In a trade within one firm, the account stands for itself."""
-    books, row = read.books, target.row
+    books = read.books
     read.scope.require("the trades of", [account])
     firm = holder_of(books, account)
-    key = subject_of(books, *target) if row.origin is Origin.VENUE else None
-    if all(end and holder_of(books, end) == firm for end in (key.firms if key else (row.by, row.counterparty))):
+    if is_within_firm(books, *target, firm):
         return {account}
     accounts = read.with_managed(read.accounts_for("the trades of", firm))
     return {account, *(each for each in accounts if holder_of(books, each) == firm)}
@@ -207,6 +220,18 @@ def _require_correctable(
         raise NoView("not_affirmable", f"{about} belongs to another of your accounts")
 
 
+def _require_changeable_legs(read: Reading, side: _Instruction, legs: Sequence[LegRow]) -> None:
+    """Refuse a correction that the ledger would refuse only after a colleague has approved it."""
+    present = _labelled_legs(read.books, side)
+    if (
+        read.block.has(Gate.DEFINED_PRICE)
+        and _as_stated(legs) != _as_stated(present)
+        and has_agents_price(read.books, present)
+    ):
+        name = side.row.own_reference or side.id.hex()[:16]
+        raise NoView("not_affirmable", f"your side {name} has a paying agent: to change its legs, cancel it")
+
+
 def _require_unanswered(
     read: Reading, target: _Instruction, own: Set[bytes], side: _Instruction | None, own_reference: str
 ) -> None:
@@ -218,7 +243,9 @@ def _require_unanswered(
         if (each.side != side.id if side else each.own_reference != own_reference)
     ]
     if pending.is_answered(*target, others):
-        name, request = others[0].own_reference or others[0].side.hex()[:16], others[0].request.hex()[:16]
+        first, request = others[0], others[0].request.hex()[:16]
+        corrected = read.books.row(InstructionRow, first.side)
+        name = first.own_reference or (corrected and corrected.own_reference) or first.side.hex()[:16]
         raise NoView("not_affirmable", f"your side {name} of this trade awaits approval, in request {request}")
 
 
