@@ -150,6 +150,7 @@ def plant(directory: Path, secrets: Secrets, *, is_closed: bool = True, **parame
     amended = [(AgreeRepoTerms, (HIDDEN, account(each.partner), CASH)) for each in VARIANTS]
     amended += [(SetShareClass, (COMMON,)), (RestrictTransfers, (PREFERRED,))]
     arguments["amended"] = [{"code": str(kind.code), "key": encode(values).hex()} for kind, values in amended]
+    arguments["amendments"] = [(bytes([kind.code]) + encode(values)).hex() for kind, values in amended]
     expected = [replace(repo, buyer=account(each.partner), units=1) for each in VARIANTS]
     expected += [ExerciseOptions(COMMON, label, 1) for label in LABELS]
     arguments["expected"] = [{"operation": encode(each.values()).hex()} for each in expected]

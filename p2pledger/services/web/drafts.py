@@ -37,7 +37,7 @@ from p2pledger.primitives.chain.transactions import SetPolicy
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.drafts import StampDraft, without_stamp
+from p2pledger.primitives.market.drafts import StampDraft, encode_operations, without_stamp
 from p2pledger.primitives.market.recovery import OrderRecovery, StartRecovery
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.directory import Signers
@@ -80,7 +80,7 @@ class SignerLine:
 class DraftAnswer:
     """A transaction that awaits signatures. Keys sign ``message`` (Ed25519). ``valid_until`` is a Unix time in
     milliseconds if it is at least 2^40, and else a height. ``max_fee`` is in native money.
-    ``warnings`` says who else can read a regulatory order."""
+    ``warnings`` says who else can read a regulatory order. ``encoded`` has the operations in hexadecimal."""
 
     id: bytes
     proposer: bytes
@@ -92,6 +92,7 @@ class DraftAnswer:
     is_complete: bool
     message: bytes
     warnings: tuple[str, ...] = ()
+    encoded: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +115,9 @@ def _answer(waiting: Waiting) -> DraftAnswer:
     shown = (*body.operations, *(one for *_, operations in posted_drafts_signed_by(found) for one in operations))
     terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(shown, found.names)
     warnings = (_ORDER_WARNING,) if restrictive_orders(shown) else ()
-    return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message, warnings)
+    state = tuple(signers), not found.missing, body.message, warnings
+    encoded = tuple(map(bytes.hex, encode_operations(without_stamp(shown))))
+    return DraftAnswer(found.id, waiting.proposer, *terms, *state, encoded)
 
 
 def _visible(errand: Errand, context: ReadContext, identifier: bytes = b"") -> list[Waiting]:

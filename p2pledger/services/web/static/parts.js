@@ -32,9 +32,10 @@ export function following(signal, load, view, answer) {
   let shown = gist(answer);
   keepFresh(signal, async () => {
     const fresh = await load();
-    if (body.querySelector("[data-edited]")) return; // A form keeps what its reader has typed.
     // The answer has only the first page of an unfolded table.
     if (gist(fresh) === shown && !body.querySelector("[data-unfolded]")) return;
+    // A form keeps what its reader has typed, or is about to type. The frame then says that the page is not current.
+    if (body.querySelector("[data-edited], form :is(input, select):focus")) throw new Error("a form is in use");
     const next = h("div", {}, view(fresh));
     await arrangeAlike(body, next);
     shown = gist(fresh);

@@ -1,9 +1,13 @@
 """A broker's clerks book its customers' trades on a closed network. The desk shows what is true, and what they sign."""
 
+import shutil
+
 import pytest
 
+from p2pledger import sync
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.oversight.reports.conftest import at_noon
+from tests.services.venues.files import directory_of
 from tests.services.web.browser.office import NAMED_BOND, THEM, US, Clerk, side
 from tests.services.web.browser.office import closed as closed
 from tests.services.web.browser.office import office as office
@@ -15,6 +19,11 @@ pytestmark = pytest.mark.slow
 CUSTOMER, TAX = "broker-3", "broker-5"
 HERS, THEIR_CUSTOMERS = f"{US}/{CUSTOMER}", f"{THEM}/broker-4"
 FITS = "const rows = document.querySelector('.rows'); return rows.scrollWidth <= rows.clientWidth"
+DELAY_SUBMISSION = """const send = fetch;
+    fetch = async (path, ...rest) => {
+        if (path.includes("submissions")) await new Promise((done) => { window.submitNow = done; });
+        return send(path, ...rest);
+    }"""
 
 
 def with_fee(step, fee):
@@ -91,7 +100,7 @@ def test_a_customers_trade_is_affirmed_once_in_her_account(closed, office):
             HERS,
         ]
         book(ben, "A-2")
-        assert f"A-1 {HERS} → " in book(ann, "A-1")
+        assert f"A-1 {HERS} → {THEM} " in book(ann, "A-1")
         assert ann.sign().startswith("Sent for approval: 1.")
         assert "Awaits approval" in ann.queue("affirm", 1)
         ann.picture("desk-awaits")
@@ -110,6 +119,8 @@ def test_a_customers_trade_is_affirmed_once_in_her_account(closed, office):
         assert HERS in ben.text(".rows")
         shown = ben.review("hold")
         ben.picture("desk-hold")
+        assert f"{HERS} → {THEM} " in shown
+        assert "broker-4" not in shown
         assert (shown.count("Hold A-1"), shown.count(f"7 {NAMED_BOND}")) == (1, 1)
         ben.click("dialog [name=close]")
 
@@ -124,9 +135,7 @@ def test_a_customers_trade_is_affirmed_once_in_her_account(closed, office):
 
 
 def test_the_task_of_a_posted_draft_leads_to_its_signature(closed, office):
-    ledger = closed.ledger(THEM)
-    draft = ledger.draft("trade", seller=THEM, buyer=US, security=BOND, quantity=3, price=f"301.25 {CASH}")
-    posted = ledger.post(draft, by=THEM)
+    posted = post_sale(closed)
     with office(closed, []) as desk:
         ann, ben = desk.ann, desk.ben
         stranger = Clerk(ann.driver, ann.address).sign_in(key_file(closed, CUSTOMER))
@@ -147,6 +156,109 @@ def test_the_task_of_a_posted_draft_leads_to_its_signature(closed, office):
         assert ben.sign() == "Executed: 1"
         ben.go(f"?posted_draft={posted.id.hex()}")
         assert "Executed" in ben.text(".heading")
+
+
+def test_two_clerks_who_affirm_at_once_book_one_sale(closed, office):
+    with office(closed, [side(THEM, "B-1", 7, "700")]) as desk:
+        ann, ben = desk.ann, desk.ben
+        for clerk, own_reference in (ann, "A-1"), (ben, "A-2"):
+            clerk.queue("affirm", 1)
+            clerk.review("affirm_own")
+            clerk.type("dialog [name=own_reference]", own_reference)
+            clerk.click("[name=review]")
+            clerk.until("return document.querySelector('dialog [name=sign]')")
+        ben.run(DELAY_SUBMISSION)
+        ben.click("dialog [name=sign]")
+        ben.until("return window.submitNow !== undefined")
+        ann.driver.switch_to.window(ann.tab)
+        assert ann.sign().startswith("Sent for approval: 1.")
+        ben.driver.switch_to.window(ben.tab)
+        ben.run("submitNow()")
+        ben.until("return document.querySelector('dialog .failure')")
+        assert "A colleague has just affirmed this trade" in ben.text("dialog")
+        ben.click("dialog [name=close]")
+        assert "A-1" in ben.queue("approvals", 1)
+
+
+def test_marked_legs_are_corrected_and_a_paying_agent_stops_no_other_row(closed, office):
+    def with_agent(by, own, price):
+        name, fields = side(by, own, 9, price)
+        legs = [fields["legs"][0], f"{THEM},{TAX},{CASH},{price}"]
+        return name, fields | {"legs": legs, "labels": "delivery,price"}
+
+    marked = "instruct", side(US, "A-3", 1, "5", days=20)[1] | {"leg_count": 3, "labels": "delivery,price,charge"}
+    marked[1]["legs"] = [f"{THEM},{US},{BOND},1", f"{US},{THEM},{CASH},5", f"{US},{TAX},{CASH},50"]
+    breaks = [with_agent(US, "A-1", "91"), with_agent(THEM, "B-1", "90")]
+    breaks += [side(US, "A-2", 50, "4952"), side(THEM, "B-2", 50, "4925")]
+    with office(closed, [*breaks, marked]) as desk:
+        ann, ben = desk.ann, desk.ben
+        ann.queue("breaks", 2)
+        assert "A-1" not in ann.review("accept")
+        assert ann.sign().startswith("Sent for approval: 1.")
+        ann.sees("your side A-1 has a paying agent")
+        assert all(" 400 " in each["message"] for each in ann.driver.get_log("browser") if each["level"] == "SEVERE")
+        ann.queue("unmatched", 1)
+        ann.review("correct")
+        ann.type("dialog label:nth-of-type(2) [name=amount]", "6")
+        ann.click("[name=review]")
+        ann.sign()
+        ben.queue("approvals", 2)
+        ben.review("approve")
+        assert ben.sign().count("Executed: 1") == 2
+
+
+def post_sale(cluster, by=THEM, **options):
+    ledger = cluster.ledger(by)
+    draft = ledger.draft("trade", seller=THEM, buyer=US, security=BOND, quantity=3, price=f"301.25 {CASH}")
+    return ledger.post(draft, by=by, **options)
+
+
+def test_a_posted_draft_is_declined(closed, office):
+    first, second = post_sale(closed), post_sale(closed, separate=True)
+    with office(closed, []) as desk:
+        ann, ben = desk.ann, desk.ben
+        ann.driver.switch_to.window(ann.tab)
+        ann.go(f"?posted_draft={first.id.hex()}")
+        ann.click("[name=decline_draft]")
+        assert ann.sign().startswith("Sent for approval: 1.")
+        assert "Waiting for signatures" in ann.text(".heading"), "one of two clerks declines nothing"
+        ben.queue("approvals", 1)
+        assert f"301.25 {CASH}" in ben.review("approve"), "he reads what he declines"
+        assert ben.sign() == "Executed: 1"
+
+        author = Clerk(ann.driver, ann.address).sign_in(key_file(closed, THEM))
+        author.go(f"?posted_draft={second.id.hex()}")
+        author.click("[name=decline_draft]")
+        assert author.sign() == "Executed: 1"
+        for draft, decliner in (first, US), (second, THEM):
+            author.go(f"?posted_draft={draft.id.hex()}")
+            assert "Declined" in author.text(".heading")
+            assert f"Declined by {decliner}" in author.text()
+            assert not author.run("return document.querySelector('main button')")
+    assert closed.ledger(THEM).drafts(THEM) == []
+
+
+def test_the_approval_of_a_signature_warns_of_a_deal_that_came_after_its_request(closed, office, tmp_path):
+    posted, ledger = post_sale(closed), closed.ledger(US)
+    own = ledger.draft("trade", seller=THEM, buyer=US, security=BOND, quantity=3, price=f"301.25 {CASH}")
+    with office(closed, []) as desk:
+        ann, ben = desk.ann, desk.ben
+        ann.driver.switch_to.window(ann.tab)
+        ann.go(f"?posted_draft={posted.id.hex()}")
+        ann.click("[name=sign_draft]")
+        assert ann.sign().startswith("Sent for approval: 1.")
+        home = directory_of(closed, tmp_path / "firm")
+        for name in "ann", "ben":
+            shutil.copy(tmp_path / f"{name}.json", home / "keys")
+        with sync.connect(home) as firm:
+            firm.post(own, by=US, separate=True)
+            desk.web.reach(firm.read_barrier())
+        for is_further, result in (False, "Reject the request if it repeats a deal"), (True, "Executed: 1"):
+            ben.queue("approvals", 1)
+            ben.run("const answer = arguments[0]; confirm = () => answer", is_further)
+            ben.review("approve")
+            assert result in ben.sign()
+        assert all(" 400 " in each["message"] for each in ben.driver.get_log("browser") if each["level"] == "SEVERE")
 
 
 def test_a_fail_shows_its_cost_before_the_cut_off(closed, office):

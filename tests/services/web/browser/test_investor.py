@@ -3,6 +3,7 @@
 import pytest
 from selenium.webdriver.support.select import Select
 
+from p2pledger import sync
 from tests.access.investors import CASH, OTHER, SHARE, investor_network
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.web.browser.conftest import Page
@@ -98,3 +99,34 @@ def test_an_investor_elects_directors_and_votes_in_a_campaign(driver, tmp_path, 
         Select(page.find("[name=verdict]")).select_by_value("reject")
         page.sign("vote_in_campaign")
         assert [each.verdict for each in network.admin.subscriptions(campaign, "Ida")] == ["reject"]
+
+
+def test_an_investors_answer_survives_new_blocks_and_her_review_shows_what_it_replaces(driver, tmp_path, p2pledger):
+    with investor_network(tmp_path, p2pledger, is_closed=True) as network:
+        ida = network.register("Ida", 60)
+        offering, vote = network.open_offering_and_vote(seats=2, candidates=["Ann", "Bo", "Cy"])
+        page = InvestorPage(driver, network.web.address)
+        page.open("?decisions=Ida")
+        page.choose("main input[name=key]", ida.key_file)
+        page.find("[name=votes0]").send_keys("100")
+        page.run("document.activeElement.blur()")
+        with sync.connect(ida.directory) as elsewhere:
+            elsewhere.do("cast_ballot", by="Ida", vote=vote, asset=SHARE, choices="Bo").check()
+            network.web.reach(elsewhere.do("subscribe", investor="Ida", offering=offering, quantity=10).check().height)
+        page.until("return document.querySelector('.live').innerText.includes('Not current')")
+        assert page.find("[name=votes0]").get_property("value") == "100"
+
+        page.find("button[name=cast_ballot]").click()
+        page.find("dialog [name=sign]")
+        page.picture("investor-second-ballot")
+        struck = "return [...document.querySelectorAll('dialog del')].map((each) => each.innerText)"
+        assert page.run(struck) == ["Bo", f"120 {SHARE}"]
+        page.find("dialog [name=close]").click()
+        page.sign("cast_ballot")
+        assert [each.votes for each in network.admin.ballots(vote)] == [{"Ann": 100, "abstain": 20}]
+        page.until("return document.querySelector('.live').innerText.includes('Live')")
+
+        page.go(f"?offering={offering}")
+        page.find("[name=quantity]").send_keys("5\n")
+        page.find("dialog [name=sign]")
+        assert f"Subscribed so far: 10 · 20.00 {CASH}" in page.text("dialog")

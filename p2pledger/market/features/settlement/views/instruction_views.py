@@ -13,6 +13,7 @@ from p2pledger.market.conditions.parties import signer_of
 from p2pledger.market.conditions.venues import Venue
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.indexes import (
+    OPEN_INSTRUCTIONS,
     OUTCOME_COUNTS,
     OUTCOMES,
     PARTICIPATIONS,
@@ -64,6 +65,8 @@ from p2pledger.primitives.responses.views import (
     VenueReport,
 )
 
+_MAX_SEARCHED_TRADES: Final = 2_000
+"""The limit on a sub-account's open trades that are searched for a side that reveals its broker."""
 _MAX_SEARCHED: Final = 10_000
 """The limit on instructions that are scanned for one page in a closed network, unless the reader names its own
 party.
@@ -103,6 +106,16 @@ def with_brokers(read: Reading, line: InstructionLine) -> InstructionLine:
     hidden = {sender: firm for sender, firm in signers.items() if firm != sender and not read.owner_name(sender)}
     by, counterparty = (hidden.get(each, each) for each in (line.by, line.counterparty))
     return replace(line, by=by, counterparty=counterparty)
+
+
+def sending_broker(read: Reading, account: bytes) -> bytes:
+    """Return the broker that ``with_brokers`` puts in an account's place in some open trade; empty if there is none."""
+    broker = signer_of(read.books, account)
+    if broker == account or read.owner_name(account):
+        return b""
+    trades = islice(read.indexed(OPEN_INSTRUCTIONS, {account}), _MAX_SEARCHED_TRADES)
+    is_known = any(account in signers_of_sides(read.books, row) and concerns(read, key, row) for key, row in trades)
+    return broker if is_known else b""
 
 
 def instruction(read: Reading, fields: Fields) -> InstructionStatement:

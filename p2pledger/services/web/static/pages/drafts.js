@@ -1,12 +1,15 @@
 // Drafts that wait for signatures; and one of them, to read, sign and send.
 
-import { address, go, reload } from "../address.js";
+import { address, at, go, here, reload } from "../address.js";
 import { get, getBytes, part, send, token } from "../api.js";
 import { h } from "../dom.js";
 import { canSign, signatureFor, signer } from "../keys.js";
 import { account, keyHolder, link, short, text } from "../links.js";
 import { acting, block, empty, failure, heading, keyChooser, mark, pages, record, save, section, table } from "../parts.js";
-import { lookUp } from "../signing/description.js";
+import { Description } from "../signing/description.js";
+import { lookUp } from "../signing/lookup.js";
+import { decodeOperation } from "../signing/operations.js";
+import { isReplacing } from "../signing/replaced.js";
 import { number, said, t, time } from "../words.js";
 import { operationBlocks } from "./transaction.js";
 
@@ -47,7 +50,7 @@ const postedTable = ({ rows, more }) =>
       { head: t("draft"), cell: ({ draft }) => link(address("posted_draft", draft.id), short(draft.id)) },
       { head: t("operations"), cell: (line) => text(line.description) },
       { head: t("draft.proposer"), cell: ({ draft }) => account(draft, "by") },
-      { head: t("draft.missing"), cell: ({ draft }) => draft.missing.map((each, at) => h("div", {}, text(draft.missing_names?.[at] || each))) },
+      { head: t("draft.missing"), cell: ({ draft }) => draft.missing.map((each, place) => h("div", {}, text(draft.missing_names?.[place] || each))) },
     ],
   }) : empty(t("draft.posted.none"));
 
@@ -89,7 +92,8 @@ export function unknownDraft(error) {
 async function one(id) {
   const draft = await get(`drafts/${part(id)}`, { at: "" });
   const result = h("div", {});
-  const [operations, accounts] = await Promise.all([withSummaries(draft.operations), lookUp("accounts", draft.signers.map((each) => each.account))]);
+  const changes = { operations: draft.encoded.filter((each) => isReplacing(decodeOperation(each))) };
+  const [operations, accounts, words] = await Promise.all([withSummaries(draft.operations), lookUp("accounts", draft.signers.map((each) => each.account)), !at() && Description.of([changes])]);
   const clerks = (line) => line.keys.length + line.signed_keys.length > 1 &&
     line.signed_keys.map((key) => h("span", { class: "why" }, t("request.signed_by"), " ", keyHolder(key, accounts.get(line.account)?.key_names)));
   const download = acting(result, async () => save(await getBytes(`drafts/${draft.id}/file`), `${draft.id.slice(0, 16)}.draft`));
@@ -99,6 +103,7 @@ async function one(id) {
       heading(t("draft"), short(draft.id), state(draft)),
       h("div", { class: "sections" },
         operationBlocks(operations),
+        changes.operations.length > 0 && block(t("draft.changes"), words ? words.step(changes) : link(here({ at: null }), t("past.leave")), { wide: true }),
         block(t("draft.signatures"), [
           record(draft.signers.map((each) => [account(each), [each.has_signed ? mark("good", t("draft.signed")) : mark("wait", t("not_yet")), clerks(each)]])),
           actions(draft),

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { account, block as blockLink, instruction, link, namedAsset, partyLabel, text } from "../links.js";
 import { address, here } from "../address.js";
 import { block, empty, following, heading, mark, record, table, timeline } from "../parts.js";
-import { lookUp } from "../signing/description.js";
+import { lookUp } from "../signing/lookup.js";
 import { instructionState, isOpen, needsSomebody, tradeState } from "../states.js";
 import { blockSteps, timed } from "../steps.js";
 import { amount, number, said, t, time } from "../words.js";

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 import { account, instruction, text } from "../links.js";
 import { retiredNote } from "../retired.js";
 import { empty, heading, mark, pages, section, sortedBy, table } from "../parts.js";
-import { lookUp } from "../signing/description.js";
+import { lookUp } from "../signing/lookup.js";
 import { instructionState } from "../states.js";
 import { language, said, t, time } from "../words.js";
 

@@ -7,7 +7,8 @@ import { canSign, signer } from "../keys.js";
 import { account, short, text, visible } from "../links.js";
 import { acting, block, following, heading, keyChooser, mark, record } from "../parts.js";
 import { mayAnswer } from "../signing/answer.js";
-import { Description, lookUp } from "../signing/description.js";
+import { Description } from "../signing/description.js";
+import { lookUp } from "../signing/lookup.js";
 import { contentId, encodeOperation } from "../signing/operations.js";
 import { review } from "../signing/review.js";
 import { said, t, time } from "../words.js";
@@ -46,23 +47,28 @@ function view({ draft, describe, accounts }) {
   ];
 }
 
-/** Returns the operations by which an account signs. The last signer executes the draft. Null if the clerk gives up. */
+/**
+ * Returns the step by which an account signs. The last signer executes the draft. Null if the clerk gives up.
+ *
+ * Unless she declares a separate deal, its salt is that of the draft. Each approval then looks for a repeat again.
+ */
 async function signing(draft, by) {
   const { draft: { missing }, warning } = await get(`posted-drafts/${part(draft.id)}`, { by });
   if (warning && !confirm(`${warning}\n\n${t("draft.separate.sure")}`)) return null;
   const fields = { draft: draft.id, by };
-  return missing.length > 1 ? [encodeOperation("sign_draft", fields)] : [encodeOperation("execute_draft", fields), ...draft.operations];
+  const operations = missing.length > 1 ? [encodeOperation("sign_draft", fields)] : [encodeOperation("execute_draft", fields), ...draft.operations];
+  return { operations, ...(!warning && { salt: draft.id.slice(0, 32) }) };
 }
 
-const declining = (draft, by) => [encodeOperation("decline_draft", { draft: draft.id, by, reason: "" })];
+const declining = (draft, by) => ({ operations: [encodeOperation("decline_draft", { draft: draft.id, by, reason: "" })] });
 
 function actions(draft, accounts) {
   const result = h("div", {});
   const isOwn = (id) => mayAnswer() && Boolean(accounts[id].policy?.keys.some(([key]) => key === signer().key));
   const [signers, decliner] = [draft.missing.filter(isOwn), [...draft.missing, ...draft.signed, draft.by].find(isOwn)];
   const button = (action, by, build, kind) => h("button", { type: "button", name: action, class: kind, onclick: acting(result, async () => {
-    const operations = await build(draft, by);
-    if (operations && await review(action, [{ by, steps: [{ number: 1, operations }] }])) reload();
+    const step = await build(draft, by);
+    if (step && await review(action, [{ by, steps: [{ ...step, number: 1 }] }])) reload();
   }) }, said("act", action), signers.length > 1 && [": ", text(accounts[by].account_name ?? by.slice(0, 12))]);
   return h("div", { class: "fields" },
     !signers.length && [mayAnswer() && whyNotYours(Boolean(decliner)), canSign() ? keyChooser() : h("p", { class: "why" }, t("problem.cannot_sign"))],

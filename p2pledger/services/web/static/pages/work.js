@@ -6,10 +6,12 @@ import { h, renew, show } from "../dom.js";
 import { canSign, signer } from "../keys.js";
 import { account, accounts, link, short, text, visible } from "../links.js";
 import { keepFresh } from "../live.js";
-import { acting, allPages, block, empty, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
-import { Description, lookUp } from "../signing/description.js";
+import { acting, allPages, block, empty, failure, heading, inPages, keyChooser, mark, sortedBy, table } from "../parts.js";
+import { Description } from "../signing/description.js";
+import { lookUp } from "../signing/lookup.js";
 import { encodeOperation, legsDigest, termsOf, withGuard, withPlace } from "../signing/operations.js";
-import { askForBookings, editTerms, nameOf, review, signatures } from "../signing/review.js";
+import { labelsOf } from "../signing/replaced.js";
+import { affirmingStep, askForBookings, editTerms, nameOf, review, signatures } from "../signing/review.js";
 import { readRequest } from "../signing/sender.js";
 import { priceOf, securityName, splitLegs } from "../signing/trades.js";
 import { instructionState } from "../states.js";
@@ -22,16 +24,16 @@ const MAX_TRADES = 2000;
 const GUARDED_SINCE = 10;
 
 /** Returns the correction of a row. The guard covers the terms that the clerk has seen, and so keeps a colleague's later change. */
-function correction({ id, terms }, by, { reference, trade_day, settle_day, calendar, legs }, rulesVersion) {
+function correction({ id, terms }, by, { reference, trade_day, settle_day, calendar, legs, labels }, rulesVersion) {
   const plain = encodeOperation("correct_instruction", { instruction: id, by, reference, trade_day, settle_day, calendar, legs });
-  return rulesVersion >= GUARDED_SINCE ? withGuard(plain, termsOf(terms)) : plain;
+  return rulesVersion >= GUARDED_SINCE ? withGuard(plain, termsOf(terms), labels) : plain;
 }
 
 const affirmation = (options) => ({ id, terms }, by) => encodeOperation("affirm", { instruction: id, account: by, legs: legsDigest(termsOf(terms)), ...options });
 /** Action -> its operation for a trade and one of the firm's accounts. */
 const OPERATIONS = {
-  accept: async ({ id, theirs }, by) => (await get("views/affirmation", { instruction: theirs.id, account: by, side: id })).operation,
-  affirm_own: null, // Its dialog gets the operations from the node.
+  accept: null, // The node proposes the operations of these two.
+  affirm_own: null,
   affirm: affirmation({}),
   affirm_separate: affirmation({ separate: true }),
   correct: (row, by, edited, rulesVersion) => withPlace(correction(row, by, edited, rulesVersion), edited.place),
@@ -45,22 +47,34 @@ const OPERATIONS = {
 
 const actorsOf = (row, action) => row.actions.filter((each) => each.action === action);
 
-/** Returns the steps of an action on trades, or null if the clerk gives up. */
-async function stepsOf(action, party, rows) {
+/** The ledger keeps the labels only of unchanged legs. Without them, a charge could become a part of the price. */
+async function withLabels(edited, { terms }, assets) {
+  const present = termsOf(terms).legs;
+  if (edited.legs.every((leg, place) => leg.amount === present[place].amount)) return edited;
+  const { labels, hasCharges } = await labelsOf(terms, assets);
+  return hasCharges ? { ...edited, labels } : edited;
+}
+
+/** Returns the steps of an action on trades, or null if the clerk gives up. `refuse` gets each row that has none. */
+async function stepsOf(action, party, rows, assets, refuse) {
   if (action === "affirm_own") return askForBookings(party, rows.map((row) => ({ terms: row.terms, account: actorsOf(row, action)[0].account })));
   const edited = action === "correct" ? await editTerms(rows.map((row) => row.terms)) : [];
   if (!edited) return null;
   const [steps, network] = [[], await get("network")];
   for (const [place, row] of rows.entries()) {
-    for (const each of actorsOf(row, action)) steps.push({ by: each.signer, operations: [await OPERATIONS[action](row, each.account, edited[place], network.rules_version)] });
+    const terms = edited[place] && await withLabels(edited[place], row, assets);
+    for (const { account: own, signer: by } of actorsOf(row, action)) {
+      if (action === "accept") await affirmingStep({ instruction: row.theirs.id, account: own, side: row.id }).then((step) => steps.push(step), (error) => refuse(row, error));
+      else steps.push({ by, operations: [OPERATIONS[action](row, own, terms, network.rules_version)] });
+    }
   }
   return steps;
 }
 
-async function act(action, party, rows) {
+async function act(action, party, rows, assets, refuse) {
   if (!(action in OPERATIONS)) return review(action, rows);
-  const steps = await stepsOf(action, party, rows);
-  if (!steps) return false;
+  const steps = await stepsOf(action, party, rows, assets, refuse);
+  if (!steps?.length) return false;
   return review(action, [...Map.groupBy(steps, (step) => step.by)].map(([by, own]) => ({ by, steps: own.map((step, place) => ({ ...step, number: place + 1 })) })));
 }
 
@@ -94,7 +108,7 @@ async function readRequests(who, known) {
     if (same) return same;
     let request = { ...line, steps: [] };
     const totals = await readRequest(line.id)
-      .then(async (found) => (await Description.of((request = found).steps)).totals(found.steps))
+      .then(async (found) => (await Description.of((request = found).steps, { compares: false })).totals(found.steps))
       .catch((error) => mark("bad", said("problem", error.code ?? "unverified")));
     const mayApprove = request.steps.length > 0 && (request.status === "approved" || !request.signed.includes(signer()?.key));
     const actions = [...(mayApprove ? ["approve"] : []), "reject"].map((action) => ({ action, account: request.by }));
@@ -185,9 +199,12 @@ export default async function ({ id, parameters, signal }) {
   const run = (action) => acting(result, async () => {
     if (isActing) return;
     isActing = true;
-    if (await act(action, party, targets(action)).finally(() => { isActing = false; })) selected.clear();
+    const refusals = [];
+    const refuse = (row, error) => refusals.push(h("h3", {}, text(nameOf(row.terms))), failure(error));
+    if (await act(action, party, targets(action), trades.assets, refuse).finally(() => { isActing = false; })) selected.clear();
     list.ariaBusy = "true";
     await load().finally(() => { list.ariaBusy = null; });
+    return refusals;
   });
 
   function drawControls() {

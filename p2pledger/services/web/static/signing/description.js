@@ -8,23 +8,14 @@ import { mark } from "../parts.js";
 import { bytesOf, hexOf } from "../proof/bytes.js";
 import { amount, number, said, t, time } from "../words.js";
 import { accountsIn, argumentsText } from "./call_arguments.js";
+import { lookUp } from "./lookup.js";
 import { DAY_MS, contentId, decimalOf, decodeOperation, legsDigest, schemaWithCode, taggedHash, termsOf, unitsOf } from "./operations.js";
+import { readReplaced } from "./replaced.js";
 import { priceOf, securityName, splitLegs } from "./trades.js";
 
-const LOOKED_UP_AT_ONCE = 50;
 /** These can activate rules that halt the ledger, which only the command line checks. */
 const GOVERNANCE = ["propose", "cast_vote", "activate_rules"];
 const WITH_LEGS = ["instruct", "add_legs", "correct_instruction"];
-
-/** Returns a map of the accounts, assets, instructions, drafts or other records that the node knows. */
-export async function lookUp(kind, identifiers) {
-  const [wanted, found] = [[...new Set(identifiers)].filter(Boolean), new Map()];
-  while (wanted.length) {
-    const answer = await get("lookup", { [kind]: wanted.splice(0, LOOKED_UP_AT_ONCE).join(",") });
-    for (const line of answer[kind]) found.set(line.id ?? line.account ?? line.asset, line);
-  }
-  return found;
-}
 
 function valuesOfKind(kind, field, value) {
   if (field.item) return (value ?? []).flatMap((each) => valuesOfKind(kind, field.item, each));
@@ -48,8 +39,22 @@ function legsOf({ name, fields, terms }) {
   return WITH_LEGS.includes(name) ? fields.legs : terms?.legs ?? [];
 }
 
-/** Returns operations without those that concern an instruction again, as for a broker and for its customer. */
-const oncePerInstruction = (operations) => new Map(operations.map((each) => [each.fields.instruction ?? each, each])).values().toArray();
+/** Returns operations without those that concern an instruction again, as for a broker and for its customer. Further legs all count. */
+const oncePerInstruction = (operations) => new Map(operations.map((each) => [(each.name !== "add_legs" && each.fields.instruction) || each, each])).values().toArray();
+
+const textOf = (value) => JSON.stringify(value, (_, each) => (typeof each === "bigint" ? String(each) : each));
+/** A field that a later rules version added is omitted if it is zero or empty. */
+const isBlank = (value) => !value || value.length === 0;
+const isSame = (one, other) => (isBlank(one) && isBlank(other)) || textOf(one) === textOf(other);
+const added = () => [" ", mark("warn", t("review.added"))];
+const removed = (shown) => [h("del", {}, shown), " ", mark("bad", t("review.removed"))];
+
+/** Shows each item of a list by `show`, and marks those that `former` lacks. Its other items follow, struck out. */
+function compareItems(items, former, show) {
+  const [before, after] = [former ?? items, items].map((list) => new Map(list.map((each) => [textOf(each), each])));
+  const dropped = before.entries().filter(([key]) => !after.has(key)).map(([, each]) => removed(show(each)));
+  return [...items.map((each) => [show(each), !before.has(textOf(each)) && added()]), ...dropped].map((line) => h("div", {}, line));
+}
 
 /** Returns `{leg, former}` for each leg of a correction, and then `{former}` for each leg that it drops. */
 function compareLegs(legs, formerLegs) {
@@ -60,34 +65,22 @@ function compareLegs(legs, formerLegs) {
   return [...lines, ...left.values().map((former) => ({ former }))];
 }
 
-/** Returns the place of trade and the labels that a correction replaces. An instruction's terms have neither. */
-async function replacedBy({ fields: { instruction, venue, otc, labels }, schema, terms }, assets) {
-  const replaced = {};
-  if (venue || otc) {
-    const place = await get("views/place_of_trade", { instruction });
-    Object.assign(replaced, { venue: place.venue, otc: place.otc });
-  }
-  if (labels?.length) {
-    const [{ positions }, { members }] = [await get("views/instruction_charges", { instruction }), schema.fields.find((each) => each.name === "labels").item];
-    const codeOf = (name) => BigInt(Object.keys(members).find((code) => members[code] === name));
-    replaced.labels = terms.legs.map((leg, at) => codeOf(positions.includes(at) ? "charge" : assets.get(leg.asset)?.is_money ? "price" : "delivery"));
-  }
-  return replaced;
-}
-
 export class Description {
-  /** Decodes `steps`, which each have encoded `operations`, and looks up the records that they name. */
-  static async of(steps) {
+  /** Decodes `steps`, which each have encoded `operations`, and looks up the records that they name. `totals` needs no comparison. */
+  static async of(steps, { compares = true } = {}) {
     const decoded = new Map(steps.map((step) => [step, decodeAll(step.operations)]));
     const all = () => [...decoded.values()].flat();
     const posted = new Set(all().filter((each) => each.name === "post_draft").map((each) => taggedHash("pd1", bytesOf(each.hex))));
     const signsDraft = (each) => each.name === "sign_draft" && !posted.has(each.fields.draft);
-    const drafts = await lookUp("drafts", all().filter(signsDraft).map((each) => each.fields.draft));
+    const drafts = await lookUp("drafts", all().filter((each) => signsDraft(each) || each.name === "decline_draft").map((each) => each.fields.draft));
     for (const operations of decoded.values()) {
       for (const each of operations.filter(signsDraft)) {
         const draft = drafts.get(each.fields.draft);
         if (draft && contentId("pd1", "post_draft", draft) === each.fields.draft) operations.push(...decodeAll(draft.operations));
         else each.problem = "unverified";
+      }
+      for (const { fields } of operations.filter((each) => each.name === "decline_draft")) {
+        operations.push(...decodeAll(drafts.get(fields.draft)?.operations ?? []).map((each) => ({ ...each, isDeclined: true })));
       }
     }
     const created = new Map(all().filter((each) => each.name === "instruct").map(({ schema, fields }) => [taggedHash("ob1", [schema.code], bytesOf(fields.by + fields.salt)), fields]));
@@ -97,18 +90,20 @@ export class Description {
       each.terms = known.has(instruction) ? termsOf(known.get(instruction)) : created.get(instruction); // A repeated identifier is refused.
       if (each.name === "affirm" && (!each.terms || legsDigest(each.terms) !== legs)) Object.assign(each, { terms: null, problem: "unverified" });
       if (GOVERNANCE.includes(each.name)) each.problem = "governance";
+      if (each.isDeclined) delete each.problem;
     }
     for (const [offering, bids] of Map.groupBy(all().filter((each) => ["subscribe", "bid_rate"].includes(each.name)), (each) => each.fields.offering)) {
       const found = await get("views/offering", { offering }).catch(() => null); // The quantity is then shown in smallest units.
       for (const each of bids) each.offering = found;
     }
     const offered = all().map((each) => each.offering?.security);
-    const named = (kind, ofLeg) => all().flatMap((each) => [...valuesOfKind(kind, each.schema, each.fields), ...(each.terms?.legs ?? []).flatMap(ofLeg)]);
-    const assets = await lookUp("assets", [...named("AssetName", (leg) => leg.asset), ...offered]);
-    for (const each of all().filter(({ name, fields }) => name === "correct_instruction" && known.has(fields.instruction))) Object.assign(each.terms, await replacedBy(each, assets));
+    const named = (kind, ofLeg) => all().flatMap((each) => [...[each.fields, ...each.former ?? []].flatMap((values) => valuesOfKind(kind, each.schema, values)), ...(each.terms?.legs ?? []).flatMap(ofLeg)]);
+    const assetsNamed = () => [...named("AssetName", (leg) => leg.asset), ...offered];
+    const assets = await lookUp("assets", assetsNamed());
+    if (compares) await readReplaced(all().filter((each) => !each.isDeclined), assets);
+    for (const found of await lookUp("assets", assetsNamed().filter((each) => !assets.has(each)))) assets.set(...found);
     const inCalls = all().filter((each) => each.name === "call_application").flatMap((each) => accountsIn(each.fields.arguments));
-    const replaced = all().flatMap(({ terms }) => [terms?.counterparty, terms?.venue]);
-    const accounts = await lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls, ...replaced]);
+    const accounts = await lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls]);
     const unexplained = all().filter((each) => !each.terms && !each.fields.draft);
     const records = await lookUp("records", unexplained.flatMap((each) => valuesOfKind("Reference", each.schema, each.fields)));
     return Object.assign(new Description(), { decoded, accounts, assets, records });
@@ -120,7 +115,7 @@ export class Description {
 
   /** Returns the number of operations of each kind, with the sums of their legs. */
   totals(steps) {
-    const kinds = Map.groupBy(steps.flatMap((step) => this.decoded.get(step)), title);
+    const kinds = Map.groupBy(steps.flatMap((step) => this.decoded.get(step)).filter((each) => !each.isDeclined), title);
     return [...kinds].map(([kind, all]) => [kind, oncePerInstruction(all)]).map(([kind, operations]) => h("div", { class: "totals" },
       h("div", {}, h("strong", {}, `${number(operations.length)} × ${kind}`), " ", operations.length <= 3 && text(operations.map(referenceOf).filter(Boolean).join(", "))),
       this.#legs([...Map.groupBy(operations.flatMap(legsOf), (leg) => leg.asset + leg.giver + leg.taker).values()]
@@ -129,9 +124,11 @@ export class Description {
 
   step(step) {
     return this.decoded.get(step).map((operation) => {
-      const { name, schema, fields, terms, problem } = operation;
+      const { name, schema, fields, terms, problem, former } = operation;
       const omitted = { transfer: ["source", "target", "asset", "amount"], post_draft: ["operations"], set_hold: ["on"], affirm: ["legs", "separate"] }[name] ?? (WITH_LEGS.includes(name) ? ["legs", "own_reference"] : []);
-      if (name === "cast_ballot" && !fields.votes.length) omitted.push("votes");
+      const hasAllVotes = name === "cast_ballot" && !fields.votes.length;
+      const hasFormerVotes = hasAllVotes && Boolean(former?.[0]?.votes);
+      if (hasAllVotes && !hasFormerVotes) omitted.push("votes");
       if (!fields.labels?.length) omitted.push("labels");
       const call = name === "call_application" ? argumentsText(fields.arguments, (id) => this.accounts.get(id)?.account_name ?? id) : null;
       if (call !== null) omitted.push("method", "arguments");
@@ -139,16 +136,20 @@ export class Description {
       if (isCorrection) omitted.push(!fields.counterparty && "counterparty", ...(fields.venue || fields.otc ? [] : ["venue", "otc"])); // They stay.
       const price = priceOf(splitLegs(legsOf(operation), this.assets) ?? {}, this.assets);
       const dates = terms && !isCorrection ? [{ name: "trade_day", kind: "Day" }, { name: "settle_day", kind: "Day" }, { name: "calendar" }] : [];
-      return h("div", { class: "totals" },
+      const shown = h("div", { class: "totals" },
         h("div", {}, h("strong", {}, title(operation)), " ", text(referenceOf(operation))),
         h("div", {},
           problem && mark("bad", said("problem", problem)),
+          former === null && mark("warn", t("review.former_hidden")),
+          operation.isOutdated && mark("warn", t("review.outdated")),
           this.#legs(legsOf(operation), isCorrection && terms?.legs),
           call !== null && h("div", {}, h("code", { dir: "ltr" }, visible(`${fields.method}(${call})`))),
           operation.offering && this.#subscription(operation),
-          omitted.includes("votes") && fields.choices.length > 1 && h("div", {}, said("field", "votes"), ": ", t("review.all_votes")),
+          former?.map(({ subscribed }) => subscribed && h("div", {}, t("review.subscribed"), ": ", amount(subscribed.quantity), " · ", amount(subscribed.funds, subscribed.money))),
+          hasAllVotes && fields.choices.length > (hasFormerVotes ? 0 : 1) && h("div", {}, said("field", "votes"), ": ", t("review.all_votes")),
           price && h("div", {}, t("trade.price"), " ", price),
-          h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted, ...(operation.offering ? ["quantity", !fields.price && "price"] : [])], isCorrection && terms))));
+          h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted, ...(operation.offering ? ["quantity", !fields.price && "price"] : [])], former ?? [], schema.amends))));
+      return operation.isDeclined ? h("del", {}, shown) : shown;
     });
   }
 
@@ -191,8 +192,8 @@ export class Description {
     const route = (leg) => [this.#account(leg.giver), " → ", this.#account(leg.taker), " "];
     return h("div", { class: "movements" }, compareLegs(legs, formerLegs || []).map(({ leg, former }) => (leg
       ? h("div", {}, route(leg), former && former.amount !== leg.amount && [h("del", {}, this.#amount(former.amount, leg.asset)), " "], this.#namedAmount(leg.amount, leg.asset),
-        formerLegs && !former && [" ", mark("warn", t("review.added"))])
-      : h("div", {}, h("del", {}, route(former), this.#namedAmount(former.amount, former.asset)), " ", mark("bad", t("review.removed"))))));
+        formerLegs && !former && added())
+      : h("div", {}, removed([route(former), this.#namedAmount(former.amount, former.asset)])))));
   }
 
   /** Shows a subscription's quantity, and its highest cost unless a rate decides that. */
@@ -205,7 +206,8 @@ export class Description {
   }
 
   #account(id) {
-    return account({ ...this.accounts.get(id), account: id });
+    const found = this.accounts.get(id);
+    return account({ account_owner: found?.broker_name, ...found, account: id });
   }
 
   /** Shows an amount. A security has its name before its code. */
@@ -219,20 +221,37 @@ export class Description {
     return known ? amount(decimalOf(units, known.decimals), asset) : amount(units, units ? `${t("review.units")} ${visible(asset)}` : "");
   }
 
-  #record(fields, values, omitted = [], former = null) {
-    const assetsIn = (some) => some.filter((each) => each.kind === "AssetName").map((each) => values[each.name]).filter(Boolean);
+  /** Shows fields. Each value that differs from one of the `former` versions follows that one, which is struck out. */
+  #record(fields, values, omitted = [], former = [], amends = null) {
+    const assetOf = (field, at, source) => {
+      const assetsIn = (some) => some.filter((each) => each.kind === "AssetName").map((each) => source[each.name]).filter(Boolean);
+      return field.of ? assetsIn(fields.filter((each) => each.name === field.of))[0] : assetsIn(fields.slice(0, at)).at(-1) ?? assetsIn(fields)[0];
+    };
     return fields.map((field, at) => {
-      const [value, before] = [values[field.name] ?? "", former?.[field.name]];
-      const isChanged = before !== undefined && field.name in values && String(before) !== String(value);
-      if (omitted.includes(field.name) || (value === "" && !isChanged)) return null;
-      const asset = field.of ? assetsIn(fields.filter((each) => each.name === field.of))[0] : assetsIn(fields.slice(0, at)).at(-1) ?? assetsIn(fields)[0];
-      return [h("span", { class: "term" }, said("field", field.name), ": ", isChanged && before !== "" && [h("del", {}, this.#value(field, before)), " "], this.#value(field, value, asset),
-        isChanged && before === "" && [" ", mark("warn", t("review.added"))]), " "];
+      const [value, asset] = [values[field.name] ?? "", assetOf(field, at, values)];
+      const isReplaced = field.name in values || amends?.terms.includes(field.name);
+      const changed = former.filter((each) => isReplaced && each[field.name] !== undefined && !isSame(each[field.name], value));
+      if (omitted.includes(field.name) || (value === "" && !changed.length)) return null;
+      const before = changed.map((each) => each[field.name]);
+      let shown;
+      if (field.kind === "SigningPolicy") shown = this.#policy(value, before[0], values.account);
+      else if (changed.length && amends?.lists.includes(field.name)) shown = compareItems(value || [], before.flat(), (each) => this.#value(field.item, each, asset));
+      else {
+        const struck = changed.filter((each) => each[field.name] !== "").map((each) => [h("del", {}, this.#value(field, each[field.name], assetOf(field, at, { ...values, ...each }))), " "]);
+        shown = [struck, this.#value(field, value, asset), before.includes("") && added()];
+      }
+      return [h("span", { class: "term" }, said("field", field.name), ": ", shown), " "];
     });
   }
 
+  #policy([threshold, keys], former, owner) {
+    const nameOf = (key) => this.accounts.get(owner)?.key_names.find((each) => each.key === key)?.name;
+    const line = ([key, weight]) => [nameOf(hexOf(key)) && [text(visible(nameOf(hexOf(key)))), " "], text(`${hexOf(key)}:${weight}`)];
+    return [former && former[0] !== threshold && [h("del", {}, String(former[0])), " "], `${threshold} of`, compareItems(keys, former?.[1], line)];
+  }
+
   #value(field, value, asset) {
-    if (field.item && !value.length) return "–";
+    if (value === "" || (field.item && !value.length)) return "–";
     if (field.name === "changed_terms") return value.map((each, at) => [at > 0 && "; ", said("field", each)]);
     if (field.name === "replaced_digest") return short(value);
     if (field.item && !field.item.fields) return value.map((each, at) => [at > 0 && "; ", this.#value(field.item, each, asset)]);
@@ -254,7 +273,6 @@ export class Description {
       case "Choice": return field.members[value];
       case "OperationCode": return schemaWithCode(value)?.name ?? String(value);
       case "Reference": return [this.records.has(value) && [h("strong", {}, text(visible(this.records.get(value).summary))), " "], short(value)];
-      case "SigningPolicy": return text(`${value[0]} of ${value[1].map(([key, weight]) => `${hexOf(key)}:${weight}`).join(", ")}`);
       default: return text(visible(value));
     }
   }

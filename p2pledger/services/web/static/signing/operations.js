@@ -8,11 +8,10 @@ import { sha256 } from "../vendor/noble.js";
 import { decode, encode } from "../proof/messagepack.js";
 import SCHEMAS from "../schemas.js";
 
-const CORRECTED_TERMS = ["reference", "trade_day", "settle_day", "calendar", "legs"];
-
 export const DAY_MS = 86_400_000;
 export const taggedHash = (tag, ...parts) => hexOf(sha256(join(ascii(`p2pl.${tag}`), ...parts)));
 export const randomSalt = () => hexOf(crypto.getRandomValues(new Uint8Array(16)));
+export const schemaNamed = (name) => SCHEMAS.find((each) => each.name === name);
 export const schemaWithCode = (code) => SCHEMAS.find((each) => each.code === Number(code));
 
 const letters = (bytes) => String.fromCharCode(...bytes).replace(/\0+$/, "");
@@ -36,7 +35,7 @@ function fromValue(field, value) {
 
 /** Returns an operation's canonical bytes in hexadecimal. Fields that a later rules version added may be omitted. */
 export function encodeOperation(name, fields) {
-  const schema = SCHEMAS.find((each) => each.name === name);
+  const schema = schemaNamed(name);
   return hexOf(encode([BigInt(schema.code), ...toValue(schema, fields)]));
 }
 
@@ -48,6 +47,23 @@ export function decodeOperation(hex) {
   return { name: schema.name, schema, fields: fromValue(schema, values), hex };
 }
 
+const fieldsNamed = (schema, names) => schema.fields.filter((field) => names.includes(field.name));
+const digestOfTerms = (versions) => hexOf(sha256(join(ascii("p2pledger/terms/1"), encode(versions))));
+
+/** Returns the name under which `lookUp` finds the terms that an amendment replaces. */
+export function amendmentName({ schema, hex }) {
+  const [, ...values] = decode(bytesOf(hex), "an operation");
+  const key = fieldsNamed(schema, schema.amends.key).map((field) => values[schema.fields.indexOf(field)] ?? new Uint8Array());
+  return hexOf(join([schema.code], encode(key)));
+}
+
+/** Decodes the versions of the terms that an amendment replaces. `isOutdated`: it was written for other terms. */
+export function decodeTerms({ schema, fields }, versions) {
+  const decodeVersion = (version) => Object.fromEntries(fieldsNamed(schema, schema.amends.terms).map((field, at) => [field.name, fromValue(field, decode(bytesOf(version[at]), "a term"))]));
+  const isOutdated = Boolean(fields.replaced_digest) && fields.replaced_digest !== digestOfTerms(versions.map((version) => version.map(bytesOf)));
+  return { versions: versions.map(decodeVersion), isOutdated };
+}
+
 /** Returns a side or a correction with a place of trade, which is `{venue}` or `{otc}`. Without one it is unchanged. */
 export function withPlace(hex, place) {
   if (!place) return hex;
@@ -56,13 +72,13 @@ export function withPlace(hex, place) {
 }
 
 /** Returns a correction that the ledger refuses once the instruction's terms are no longer `present`. */
-export function withGuard(hex, present) {
+export function withGuard(hex, present, labels = []) {
   const { name, schema, fields } = decodeOperation(hex);
-  const terms = schema.fields.filter((field) => CORRECTED_TERMS.includes(field.name));
+  const terms = fieldsNamed(schema, schema.amends.terms);
   const encoded = (values, field) => join(encode(toValue(field, values[field.name])));
   const changed = terms.filter((field) => hexOf(encoded(fields, field)) !== hexOf(encoded(present, field)));
-  const digest = sha256(join(ascii("p2pledger/terms/1"), encode([terms.map((field) => encoded(present, field))])));
-  return encodeOperation(name, { counterparty: "", venue: "", otc: false, labels: [], ...fields, changed_terms: changed.map((field) => field.name), replaced_digest: hexOf(digest) });
+  const digest = digestOfTerms([terms.map((field) => encoded(present, field))]);
+  return encodeOperation(name, { counterparty: "", venue: "", otc: false, labels, ...fields, changed_terms: changed.map((field) => field.name), replaced_digest: digest });
 }
 
 /** Converts a decimal text to smallest units, exactly. */

@@ -7,7 +7,8 @@ import { account, keyHolder, partyLabel, short, text, visible } from "../links.j
 import { acting, allPages, failure, inPages, mark, table } from "../parts.js";
 import { ascii } from "../proof/bytes.js";
 import { amount, number, said, t } from "../words.js";
-import { Description, lookUp } from "./description.js";
+import { Description } from "./description.js";
+import { lookUp } from "./lookup.js";
 import { termsOf, withPlace } from "./operations.js";
 import { Sender } from "./sender.js";
 
@@ -74,6 +75,25 @@ async function accountChoices(party) {
   return new Map([...own, ...rows.map((line) => [line.account_label ?? line.account, line.account])]);
 }
 
+/** Returns the step that the node proposes for an `affirmation`, which has the parameters of that view. */
+export async function affirmingStep(affirmation, place = null) {
+  const { signer: by, operation } = await get("views/affirmation", affirmation);
+  return { by, operations: [withPlace(operation, place)], affirmation };
+}
+
+/**
+ * Returns a step as it is sent. Throws if a colleague has booked its trade while the review was open.
+ *
+ * The node cannot see a request that is still on its way. So in a request, the step gets a salt that the ledger accepts once.
+ */
+async function rechecked(step, isRequest) {
+  const { affirmation } = step;
+  if (!affirmation || (affirmation.side && !isRequest)) return step; // The ledger guards a correction.
+  const found = isRequest && await get("views/affirmation_salt", { instruction: affirmation.instruction, account: affirmation.account });
+  await get("views/affirmation", affirmation);
+  return { ...step, ...(found && { salt: found.salt, unique: true }) };
+}
+
 /** Asks for a firm's booking of each trade. Returns the steps that enter or correct its sides, or null if the clerk gives up. */
 export async function askForBookings(party, trades) {
   const [result, choices] = [h("div", {}), await accountChoices(party)];
@@ -92,9 +112,8 @@ export async function askForBookings(party, trades) {
     for (const booking of bookings) {
       show(booking.refusal);
       const { place, ...given } = booking.given;
-      const propose = () => get("views/affirmation", { ...given, instruction: booking.terms.id, account: choices.get(given.account) ?? (given.account || booking.account) });
-      await Promise.all([propose(), placeNamed(place)])
-        .then(([answer, named]) => steps.push({ by: answer.signer, operations: [withPlace(answer.operation, named)], check: propose }), (error) => show(booking.refusal, failure(error)));
+      const fields = { ...given, instruction: booking.terms.id, account: choices.get(given.account) ?? (given.account || booking.account) };
+      await placeNamed(place).then((named) => affirmingStep(fields, named)).then((step) => steps.push(step), (error) => show(booking.refusal, failure(error)));
     }
     form.querySelector(".failure")?.scrollIntoView();
     if (steps.length < bookings.length) return;
@@ -108,23 +127,33 @@ export async function askForBookings(party, trades) {
 
 /** Does the action for one group of steps. Returns their outcomes, or a word for what became of all. */
 async function perform(action, sender, group, note, kept) {
-  const lists = group.steps.map((step) => step.operations);
-  if (action === "approve") return await sender.approve(group) ?? "signed";
+  if (action === "approve") return await approve(sender, group) ?? "signed";
   if (action === "reject") {
     const steps = group.steps.filter((step) => !kept.has(step));
     if (steps.length || !group.steps.length) await sender.reject(group, steps.length < group.steps.length ? steps : [], note);
     return "rejected";
   }
-  for (const step of group.steps) await step.check?.(); // A colleague may have booked the trade while the review was open.
-  return sender.needsApproval ? request(sender, lists, note).then(() => "requested") : sender.submit(lists);
+  const steps = [];
+  for (const step of group.steps) steps.push(await rechecked(step, sender.needsApproval));
+  return sender.needsApproval ? request(sender, steps, note).then(() => "requested") : sender.submit(steps.map((step) => step.operations));
 }
 
-async function request(sender, lists, note) {
+async function approve(sender, group) {
   try {
-    await sender.prepare(lists, note);
+    return await sender.approve(group);
+  } catch (error) {
+    if (error.code !== "risk_not_accepted") throw error;
+    if (!confirm(`${error.message}\n\n${t("draft.separate.sure")}`)) throw new Problem({ code: "repeated_deal", detail: error.message });
+    return sender.approve(group, "repeated-deal");
+  }
+}
+
+async function request(sender, steps, note) {
+  try {
+    await sender.prepare(steps, note);
   } catch (error) {
     if (error.code !== "equal_step" || !confirm(`${error.hint}\n\n${t("review.separate.sure")}`)) throw error;
-    await sender.prepare(lists, note, true);
+    await sender.prepare(steps, note, true);
   }
 }
 

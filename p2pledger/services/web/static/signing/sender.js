@@ -70,12 +70,12 @@ export class Sender {
   }
 
   /** Submits a transaction for each list of operations, and returns their outcomes. */
-  async submit(lists) {
+  async submit(lists, acceptedRisk = "") {
     const outcomes = [];
     for (const batch of batches(lists, 250, 500_000)) {
       const until = validUntil(this.network, await get("status"));
       const transactions = await Promise.all(batch.map((each) => this.#sign(each, until)));
-      const { lines } = await send("POST", "submissions", { seconds: 60 }, JSON.stringify({ transactions }));
+      const { lines } = await send("POST", "submissions", { seconds: 60, accept_risk: acceptedRisk }, JSON.stringify({ transactions }));
       if (lines.some((each) => each.state === "pending")) throw new Problem({ code: "not_final", detail: "" });
       outcomes.push(...lines);
       this.onProgress(lines.length);
@@ -83,25 +83,26 @@ export class Sender {
     return outcomes;
   }
 
-  async #require(operations) {
-    const [{ code, reason, rule }] = await this.submit([operations]);
+  async #require(operations, acceptedRisk = "") {
+    const [{ code, reason, rule }] = await this.submit([operations], acceptedRisk);
     if (this.payer !== this.by && ["unknown_account", "cannot_pay_fee"].includes(code)) throw new Problem({ code: "fee_account", detail: this.payer });
     if (code === "already_booked") throw new Problem({ code: "equal_step", detail: "", hint: rule });
+    if (code === "bad_approval" && /^step \d+ is already/.test(rule)) throw new Problem({ code: "affirmed_twice", detail: "", hint: rule });
     if (code !== "ok") throw new Problem({ code: "ledger_refused", detail: reason, hint: rule });
   }
 
-  #decide(approval, approve, steps, reason) {
-    return this.#require([encodeOperation("decide_approval", { approval, by: this.by, approve, steps: bitmap(steps), reason })]);
+  #decide(approval, approve, steps, reason, acceptedRisk = "") {
+    return this.#require([encodeOperation("decide_approval", { approval, by: this.by, approve, steps: bitmap(steps), reason })], acceptedRisk);
   }
 
-  /** Posts an approval request with a step for each list of operations. Unless they are `separate`, the ledger refuses one that is pending. */
-  async prepare(lists, note, separate = false) {
-    const steps = lists.map((operations) => ({ salt: randomSalt(), operations }));
+  /** Posts an approval request with these steps. The ledger refuses one whose `unique` salt is in use, or, unless they are `separate`, that is pending. */
+  async prepare(given, note, separate = false) {
+    const steps = given.map(({ operations, salt = randomSalt(), unique = false }) => ({ salt, operations, unique }));
     const [digest, ...rests] = stepDigests(steps);
     const expires = Date.parse((await get("status")).ledger_now_at) + 3 * DAY_MS;
     const request = encodeOperation("request_approval", { by: this.by, salt: randomSalt(), digest, step_count: steps.length, expires_ms: expires, note });
     const approval = taggedHash("ap1", bytesOf(request));
-    const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at], unique: false, ...(separate && { separate }) })]);
+    const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at], ...(separate && { separate }) })]);
     const [first, ...others] = batches([[request], ...added], Math.min(POSTED_AT_ONCE, this.network.parameters.max_operations), MAX_STEP_BYTES);
     await this.#require(first.flat());
     try {
@@ -118,8 +119,8 @@ export class Sender {
   }
 
   /** Signs the steps that were shown, and executes them. Returns each one's outcome, or null if more keys must sign. */
-  async approve({ id: approval, status, steps }) {
-    if (status !== "approved") await this.#decide(approval, true, steps, "");
+  async approve({ id: approval, status, steps }, acceptedRisk = "") {
+    if (status !== "approved") await this.#decide(approval, true, steps, "", acceptedRisk);
     const { request } = await get("views/approval", { approval, after: "ffff" });
     if (request.status === "waiting") return null;
     const outcomes = new Map();
