@@ -27,6 +27,7 @@ from p2pledger.market.overview.identifiers import whole_bytes
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.trading import MAX_REFERENCE_BYTES
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.quoting import party_label
 from p2pledger.primitives.responses.views import InstructionLine
@@ -64,18 +65,38 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class SearchAnswer:
-    """The results of a search. ``suggestions`` lists near matches if nothing was found."""
+    """The results of a search. ``suggestions`` lists near matches if nothing was found.
+
+    ``has_more``: there are further results. ``has_unsearched_orders``: the text may be the reference of a trading
+    order, but there are too many orders to search them all.
+    """
 
     lines: tuple[Found, ...]
     suggestions: tuple[Found, ...]
+    has_more: bool
+    has_unsearched_orders: bool
 
 
 def search(context: ReadContext, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
     """Find instruments, markets, books and parties by part of their name, and other records by reference, by
     identifier, or by its first 8 digits or more. An instruction needs only 4."""
     wanted = text.strip() or text
-    lines = list({(one.kind, one.id, one.at): one for one in islice(_found(context, wanted), _LIMIT)}.values())
-    return SearchAnswer(tuple(lines), () if lines else tuple(_near(context, wanted)))
+    lines = list(islice(_distinct(_found(context, wanted)), _LIMIT + 1))
+    has_unsearched_orders = False
+    is_identified = bool(lines) and bool(re.fullmatch("[0-9a-fA-F]{64}", wanted))
+    if len(lines) <= _LIMIT and len(wanted.encode()) <= MAX_REFERENCE_BYTES and not is_identified:
+        orders, has_unsearched_orders = _trading_orders(context, wanted)
+        lines = list(_distinct(chain(lines, orders)))
+    suggestions = () if lines else tuple(_near(context, wanted))
+    return SearchAnswer(tuple(lines[:_LIMIT]), suggestions, len(lines) > _LIMIT, has_unsearched_orders)
+
+
+def _distinct(results: Iterable[Found]) -> Iterator[Found]:
+    seen = set()
+    for each in results:
+        if (key := (each.kind, each.id, each.at)) not in seen:
+            seen.add(key)
+            yield each
 
 
 def _found(context: ReadContext, text: str) -> Iterator[Found]:
@@ -89,20 +110,19 @@ def _found(context: ReadContext, text: str) -> Iterator[Found]:
     for one in _named(context):
         if any(folded in _folded(word) for word in (one.title, one.detail.partition(";")[0])):
             yield one
-    for party in _parties(context, folded):
-        yield party
+    yield from (parties := list(islice(_parties(context, folded), _LIMIT + 1)))
+    for party in parties:
         yield from _sub_accounts(context, sub_accounts_of(context.read.books, bytes.fromhex(party.id)))
     yield from _sub_accounts(context, context.sub_accounts_named(text))
     if len(text.encode()) <= 35:
-        for line in context.view("instruction_list", b"", b"", text, b"", _LIMIT).lines:
+        for line in context.view("instruction_list", b"", b"", text, b"", _LIMIT + 1).lines:
             yield _instruction(context, line.line)
     if re.fullmatch("[0-9a-fA-F]{4,63}", text):
-        for line in context.view("instructions", b"", _before(text), _LIMIT).lines:
+        for line in context.view("instructions", b"", _before(text), _LIMIT + 1).lines:
             if line.id.hex().startswith(text.lower()):
                 yield _instruction(context, line)
     yield from (_instruction(context, line, at) for line, at in _retired(context, text))
     yield from _records(context, text)
-    yield from _trading_orders(context, text)
     if cited := re.fullmatch("[a-z ]+ ([0-9a-f]{8,64})", text):  # As sentences cite a record: "order 1f0c22d7".
         yield from _found(context, cited[1])
 
@@ -141,17 +161,25 @@ def _programs(context: ReadContext, digits: str) -> Iterator[Found]:
             yield from _identified(context, program)
 
 
-def _trading_orders(context: ReadContext, reference: str) -> Iterator[Found]:
-    """Yield the readable trading orders in the state that have this reference. No index lists them by reference."""
-    wanted = encode(reference)
+def _trading_orders(context: ReadContext, reference: str) -> tuple[list[Found], bool]:
+    """Return the readable trading orders in the state that have this reference, and whether any was left unsearched.
+
+    No index lists them by reference.
+    """
+    wanted, found, is_cut = encode(reference), list[Found](), False
     ranges: dict[bytes, type[OpenOrder | FinishedOrder]] = {OpenOrder.prefix(): OpenOrder}
     ranges |= {FinishedOrder.prefix(day_key(context.time_ms, days)): FinishedOrder for days in (0, 1)}
     for prefix, kind in ranges.items():
-        for key, data in islice(queries.rows(context.read.version, kind.table, prefix), _MAX_COMPARED):
+        rows = iter(queries.rows(context.read.version, kind.table, prefix))
+        for key, data in islice(rows, _MAX_COMPARED):
             if wanted in data and (order := kind.decode(data).order).reference == reference:
-                if may_read_trading_order(context.read, order):
+                if len(found) <= _LIMIT and may_read_trading_order(context.read, order):
                     identifier = key[len(prefix) :][:32]
-                    yield Found("trading_order", identifier.hex(), reference, context.read.called(order.account))
+                    found.append(
+                        Found("trading_order", identifier.hex(), reference, context.read.called(order.account))
+                    )
+        is_cut |= any(rows)
+    return found, is_cut
 
 
 def _retired(context: ReadContext, text: str) -> list[tuple[InstructionLine, int]]:

@@ -3,11 +3,13 @@
 import pytest
 
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.services.web import attention, customers, instructions, members
+from p2pledger.services.web import attention, customers, instructions, members, searching, signing
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
+from tests.market.features.exchange import venue
 from tests.market.features.settlement import fails
 from tests.market.features.settlement.priced import founded, send, side
 from tests.market.market_world import SHARE, account
@@ -56,3 +58,36 @@ def test_a_pending_penalty_is_estimated_at_what_it_will_cost():
     [charged] = members.penalties(look_at(world), account("alice")).lines
     assert (pending.penalty.status, pending.estimate) == ("pending", 5_000)
     assert (charged.penalty.amount, charged.estimate) == (5_000, None)
+
+
+def test_a_review_names_a_broker_to_those_whose_lists_name_it():
+    world = founded()
+    close(world)
+
+    def broker_for(reader):
+        return signing.lookup(look_at(world, reader), (ACCOUNTS["b/1"],)).accounts[0].broker
+
+    send(world, side("a", "b/1", "a>b/1 9 shares, b/1>a 900"))
+    assert broker_for("a") == b"", "naming an account reveals nothing"
+    send(world, other := side("b/1", "c", "c>b/1 7 shares, b/1>c 700, b/1>tax 2"))
+    assert [broker_for(each) for each in ("c", "tax", "a", "sse")] == [ACCOUNTS["b"], ACCOUNTS["b"], b"", b""]
+    send(world, Cancel(other.id, other.by))
+    assert broker_for("c") == b""
+
+
+@pytest.mark.parametrize(("max_orders", "count", "is_cut"), [(3, 3, False), (2, 2, True)])
+def test_a_search_says_whether_it_has_skipped_trading_orders(monkeypatch, max_orders, count, is_cut):
+    world = venue.listed()
+    venue.enter(world, *(venue.bid("bob", 1, 90 + n, reference="B-1") for n in range(3)))
+    monkeypatch.setattr(searching, "_MAX_COMPARED", max_orders)
+    context = look_at(world)
+    context.past.retired_with_heights = lambda *_: []
+    found = searching.search(context, "B-1")
+    assert (len(found.lines), found.has_unsearched_orders, found.has_more) == (count, is_cut, False)
+
+
+def test_customers_sub_accounts_displace_no_party_from_a_search(monkeypatch):
+    monkeypatch.setattr(searching, "_LIMIT", 3)
+    found = searching.search(look_at(founded()), "customer-a")
+    assert sorted(each.title for each in found.lines) == [f"customer-a{n}" for n in (1, 2, 3)]
+    assert found.has_more

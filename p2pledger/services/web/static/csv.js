@@ -3,6 +3,8 @@
 /** Matches text that a spreadsheet would compute or convert. It mirrors `text_cell` in csv_writer.py. */
 const NEEDS_ESCAPE = /^(?:[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\p{Nd}.][\p{Nd}.,:/%\- ]*(?:e[+-]?\p{Nd}+)?$|(?:true|false)$))/iu;
 const NUMBER = /^-?[\d,]+(\.\d+)?$/;
+/** A noncharacter. It stands for a space that somebody wrote, while those of the layout are collapsed. */
+const WRITTEN_SPACE = "\uffff";
 const DATE = /^\d{4}-\d\d-\d\d$/;
 
 export const textCell = (text) => `"${NEEDS_ESCAPE.test(text) ? "'" : ""}${text.replaceAll('"', '""')}"`;
@@ -13,11 +15,12 @@ function textOf(node) {
   if (node.dateTime) return node.dateTime;
   if (node.matches("code") && node.title.startsWith(node.textContent)) return node.title;
   const text = [...node.childNodes].map(textOf).join("");
+  if (node.matches("bdi")) return text.replaceAll(" ", WRITTEN_SPACE);
   return node.matches("div, .why") ? ` ${text} ` : text;
 }
 
 function cellOf(node, isNumber) {
-  const text = node ? textOf(node).replace(/ +/g, " ").trim() : "";
+  const text = node ? textOf(node).replace(/ +/g, " ").trim().replaceAll(WRITTEN_SPACE, " ") : "";
   if (text === "" || text === "–") return "";
   if (isNumber && NUMBER.test(text)) return text.replaceAll(",", "");
   return DATE.test(text) ? text : textCell(text);

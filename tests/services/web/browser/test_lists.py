@@ -13,6 +13,7 @@ from selenium.webdriver import Chrome
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.text.csv_writer import text_cell
+from p2pledger.services.web import searching
 from p2pledger.sync import Cluster
 from tests.services.web.browser.conftest import Page
 from tests.services.web.clients import closed as closed
@@ -125,6 +126,12 @@ def test_a_closed_network_finds_a_trading_order_only_for_those_who_may_read_it(c
         assert len(web.get("search?text=ASK-9", **bearer(web, keypair(cluster, name), name))["lines"]) == count
 
 
+def test_a_search_that_skips_trading_orders_says_so(page: Page, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(searching, "_MAX_COMPARED", 0)
+    page.open("?search=broker-8")
+    assert "too many trading orders to search them all" in page.text()
+
+
 def rows_of(path: Path) -> list[dict[str, str]]:
     return list(csv.DictReader(path.read_text("utf-8-sig").splitlines()))
 
@@ -143,6 +150,15 @@ def test_a_download_has_all_pages_with_exact_values(page: Page, explorer: Web, t
     page.go(f"?blocks&at={newest['height']}")
     blocks = rows_of(page.download(".download", tmp_path / "blocks"))
     assert (len(blocks), blocks[0]["Block"], blocks[0]["Time"]) == (newest["height"] + 1, newest["id"], newest["time"])
+
+
+def test_a_download_keeps_the_spaces_of_a_reference(page: Page) -> None:
+    page.open("?blocks")
+    script = """const done = arguments[0];
+        const modules = ["csv", "dom", "links"].map((each) => import(`./${each}.js`));
+        Promise.all(modules).then(([{ csvOf }, { h }, { text }]) =>
+            done(csvOf([{ head: "R", cells: [h("div", {}, text("A  1"), " ", h("div", {}, text(" =2")))] }])));"""
+    assert page.driver.execute_async_script(script).splitlines()[1] == '"A  1  =2"'
 
 
 def test_a_download_escapes_text_as_the_commands_do(page: Page) -> None:

@@ -15,14 +15,16 @@ const PAGES = { party: "member", account: "member", instrument: "instrument", in
 const addressOf = ({ kind, id, at }) => address(PAGES[kind], kind === "posting" ? "" : id, at ? { at } : {});
 
 export default async function ({ id, signal }) {
-  const { lines, suggestions = [] } = await get("search", { text: id });
+  const { lines, suggestions = [], has_more: hasMore, has_unsearched_orders: isCut } = await get("search", { text: id });
   const list = (found) => h("ul", { class: "plain found" }, found.map((each) =>
     h("li", {}, link(addressOf(each), text(each.title)), " ", h("small", {}, said("found", each.kind), each.detail && [" · ", text(each.detail.replace(/^; /, ""))]))));
-  if (lines.length === 1 && !signal.aborted) go(addressOf(lines[0]), { replace: true });
+  if (lines.length === 1 && !isCut && !signal.aborted) go(addressOf(lines[0]), { replace: true });
   return {
     title: t("search.title", { text: id }),
     body: [
       heading(t("search"), text(id)),
+      hasMore && h("p", { class: "notice" }, t("search.more")),
+      isCut && h("p", { class: "notice" }, t("search.orders_cut")),
       block("", lines.length ? list(sortedBy(lines, (each) => each.title)) : [
         empty(t("search.none")),
         suggestions.length ? [h("h2", {}, t("search.near")), list(suggestions)] : h("p", { class: "prose" }, t("search.help")),
