@@ -89,19 +89,20 @@ def test_a_writer_that_defaults_before_maturity_also_owes_the_payoff_at_todays_p
     assert finish(world, identifier) == ("defaulted", {}, {("bob", CASH): debt})
 
 
-def test_a_missed_tranche_leaves_an_agreed_interest_base_as_it_is():
-    """The interest is 1 % a day on 50.00, for three days."""
+@pytest.mark.parametrize(("amount", "interest"), [("50", 3 * 50), ("140", 140 + 2 * 100)])
+def test_a_missed_tranche_reduces_an_interest_base_only_if_that_equals_the_principal(amount, interest):
+    """The interest is 1 % a day. After one of the three days, 40.00 should have been added to the 100.00."""
     world = market()
     tranche = {
-        "arrayCycleAnchorDateOfPrincipalRedemption": [on(2, "23:00")],
+        "arrayCycleAnchorDateOfPrincipalRedemption": [on(2)],
         "arrayNextPrincipalRedemptionPayment": ["40"],
         "arrayIncreaseDecrease": ["INC"],
     }
-    base = {"nominalInterestRate": "3.65", "interestCalculationBase": "NTIED", "interestCalculationBaseAmount": "50"}
+    base = {"nominalInterestRate": "3.65", "interestCalculationBase": "NTIED", "interestCalculationBaseAmount": amount}
     identifier = sign(world, bullet(contractType="LAX", maturityDate=on(4), **tranche, **base))
     run(world, at(TODAY + 1, 1))
     leave(world, "alice")
-    assert finish(world, identifier) == ("ended", {CASH: 10_150}, {})
+    assert finish(world, identifier) == ("ended", {CASH: 10_000 + interest}, {})
 
 
 @pytest.mark.parametrize(("cash", "status"), [(0, ContractStatus.DEFAULTED), (10_000, ContractStatus.ENDED)])
@@ -115,6 +116,18 @@ def test_a_backlog_counts_only_against_a_side_that_is_short_afterwards(cash, sta
     for minutes in (0, 10, 20):
         world.wait_until(retry_ms + minutes * MINUTE_MS)
     assert (row_of(world, identifier).status, world.free("alice", CASH)) == (status, 40_000 + cash)
+
+
+def test_a_backlog_does_not_give_back_the_time_that_an_outage_has_taken_from_a_clock():
+    """The retry of 21:45 runs two hours late. After the backlog, Bob's clock has not reached midnight."""
+    world = market(due_per_block=1)
+    identifier = lent(world, maturityDate=on(1, "20:45"), delinquencyPeriod="P1D")
+    crowd(world, retry_ms := at(TODAY + 2, 0, 45), 2)
+    run(world, at(TODAY + 1, 21))
+    for minutes in (-60, 0, 10, 20):
+        world.wait_until(retry_ms + minutes * MINUTE_MS)
+    row = row_of(world, identifier)
+    assert (row.status, row.tried_ms) == (ContractStatus.LATE, world.now_ms)
 
 
 def test_a_payment_that_a_closed_day_has_moved_into_the_past_waits_for_the_next_business_day():
