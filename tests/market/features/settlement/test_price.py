@@ -252,6 +252,22 @@ def test_nor_of_the_price_in_a_cross():
     assert judged(world, corrected(bought, f"{CROSS} charge"))[0] == "bad_legs"
 
 
+@pytest.mark.parametrize(
+    ("second", "expected"),
+    [
+        ("a>a/1 7 shares, a/1>a 700, a/1>a 5", [2]),
+        ("a>a/1 8 shares, a/1>a 800, a/1>a 5", "bad_legs"),
+        ("a>a/1 8 shares, a/1>a 805 price", []),
+    ],
+    ids=["the same legs", "other legs", "marked as price"],
+)
+def test_no_correction_turns_a_commission_within_a_firm_into_price_unsaid(second, expected):
+    world = founded()
+    send(world, sold := side("a", "a/1", "a>a/1 7 shares, a/1>a 700 price, a/1>a 5 charge"))
+    reason, _ = judged(world, corrected(sold, second))
+    assert (charge_numbers(world, sold) if reason == "ok" else reason) == expected
+
+
 @pytest.mark.parametrize(("label", "keeps_entry"), [("charge", True), ("price", False)])
 def test_other_labels_are_other_terms(label, keeps_entry):
     world = founded()
