@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.storage.compacting import vacuum
 from p2pledger.engine.storage.errors import StorageFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.files import VOTES_FILE
-from p2pledger.engine.storage.scratch import vacuum
 from p2pledger.engine.storage.tables import (
     CHAIN_FILE,
     CHAIN_INDEXES,

@@ -10,10 +10,9 @@ import errno
 import fcntl
 import os
 import shutil
-import sqlite3
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -89,18 +88,6 @@ def scratch_in(parent: Path) -> Iterator[Path]:
             if (path / _LOCK_FILE).exists():
                 break
         yield path
-
-
-def vacuum(database: sqlite3.Connection, folder: Path) -> None:
-    """Rewrite a database in one transaction, from a compact copy in ``folder``. Nobody else may write meanwhile.
-
-    A plain VACUUM would put that copy into the system's temporary directory. Raises OSError or sqlite3.Error.
-    """
-    with scratch_in(folder) as scratch:
-        path = scratch.absolute() / "compact"
-        database.execute("VACUUM INTO CAST(? AS TEXT)", (bytes(path),))
-        with closing(sqlite3.connect(path)) as copy:
-            copy.backup(database)
 
 
 def remove_abandoned_scratch(data: Path) -> None:

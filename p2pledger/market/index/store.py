@@ -39,9 +39,9 @@ from p2pledger.engine import system
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.ledger.trade_records import estimate_trade_rows, stored_table
 from p2pledger.engine.server.loop.resources import cache_kib
+from p2pledger.engine.storage.compacting import vacuum
 from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.engine.storage.scratch import vacuum
 from p2pledger.market.history.packed import (
     JOURNAL,
     MAX_IN_BLOCK,
