@@ -304,11 +304,12 @@ def test_a_network_whose_calls_need_python_3_11_moves_from_later_snapshots(marke
     # Two nodes run each release, so the network pauses after this call until a third has moved.
     market.tried("B", "application", "call", "share", "heads=0", "--by", "B", "--timeout", 3)
     move("B")
-    market.healthy("B")
+    market.tried("B", "node", "status", "--wait", TIMEOUT_S)  # Until A has stopped, B reports that its root differs.
     await_snapshots("BCD", share(4))
 
     assert market.nodes["A"].wait(TIMEOUT_S) != 0  # It has the old release.
     begin_at_snapshot("A")
+    market.healthy("B")
     share(5, "A")
     market.stop("A")
     assert market.at("A", "verify", "--installed")["ok"]
