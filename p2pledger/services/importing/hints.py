@@ -106,6 +106,8 @@ OTHER_CURRENCY: Final = re.compile(
 )
 """Matches the header of a currency that is not the payment's."""
 QUOTE_CURRENCY: Final = re.compile(r"price|kurs|quot|instrument|security|asset|local")
+DIRECTION: Final = re.compile(r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^l s$)")
+"""Matches the header of a column that tells long positions from short ones. A tax lot's term has the same words."""
 OTHER_SECURITY: Final = re.compile(r"underlying|basiswert|\bold\b|\bnew\b|prev")
 
 BUY: Final = re.compile(

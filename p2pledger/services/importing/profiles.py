@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.services.importing.cells import Cell, Spelling, is_date, is_empty, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS
-from p2pledger.services.importing.hints import OTHER_CURRENCY, OTHER_SECURITY, SECURITY_CODE, SIDE, words_of
+from p2pledger.services.importing.hints import DIRECTION, OTHER_CURRENCY, OTHER_SECURITY, SECURITY_CODE, SIDE, words_of
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import IGNORE, Format
 from p2pledger.services.importing.skips import SkipRules
@@ -37,6 +37,7 @@ _MIN_SHARE: Final = 0.8
 """The share of a column's filled cells that decides its kind. The others may be typing errors."""
 _TIME: Final = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?( ?[AP]M)?( [A-Z]{2,4})?")
 _NOT_AVAILABLE: Final = re.compile(r"n/?a|none|null", re.IGNORECASE)
+_DIRECTIONS: Final = {"long": "long", "l": "long", "short": "short", "s": "short"}
 
 
 class Kind(StrEnum):
@@ -189,7 +190,8 @@ def find_contradictions(layout: Layout, table: str, sample: Sample) -> dict[int,
 class Witness(NamedTuple):
     """A column that is left out, but seems to state the column ``name``, which a setting gives instead.
 
-    ``default`` is that setting's value. It is "" for a side that follows from the sign of the column ``quantity_at``.
+    ``default`` is that setting's value. It is "" for a trade's side or a position's direction, which follow from the
+    sign of the column ``quantity_at``.
     """
 
     at: int
@@ -202,10 +204,13 @@ class Witness(NamedTuple):
         """Return the cause for which a row contradicts the setting, or ""."""
         if not (stated := self.read(_text_at(row, self.at))):
             return ""
+        is_negative = re.search("[-(\u2212]", _text_at(row, self.quantity_at).partition("E")[0])
+        if self.name == "direction":
+            cause = "the position is short, but its quantity is not negative. Give it a sign, or skip it in a mapping"
+            return cause if stated == "short" and not is_negative else ""
         if self.default:
             assumed, source = self.default, f"the default {self.name} is"
         else:
-            is_negative = re.search("[-(\u2212]", _text_at(row, self.quantity_at).partition("E")[0])
             assumed, source = "sell" if is_negative else "buy", "the quantity's sign means"
         if stated == assumed:
             return ""
@@ -216,6 +221,10 @@ class Witness(NamedTuple):
 def find_witnesses(layout: Layout, format: Format, sample: Sample) -> Iterator[Witness]:
     """Yield the left-out columns with which each row's settings must agree. A header may say that it means another."""
     left_out = [at for at, each in enumerate(layout.headings) if each.meaning in (DESCRIBES, IGNORE)]
+    if layout.table == "holdings" and "quantity" in layout.places:
+        for at in left_out:
+            if DIRECTION.search(words_of(layout.names[at])) and _may_have_directions(sample.values(at)):
+                yield Witness(at, "direction", "", _read_direction, layout.places["quantity"])
     for name, kind, read, unrelated in (
         ("currency", Kind.CURRENCY, read_currency, (OTHER_CURRENCY, SECURITY_CODE)),
         ("instrument", Kind.ISIN, read_isin, (OTHER_SECURITY,)),
@@ -249,6 +258,15 @@ def find_shown_currencies(layout: Layout, sample: Sample, name: str = "amount") 
     cells = (cell for cell in sample.cells(at) if not is_blank(text_in(cell)))
     shown = {sample.spelling.number(cell)[1].currencies for cell in cells}
     return shown.pop() if len(shown) == 1 else ()
+
+
+def _read_direction(text: str) -> str:
+    return _DIRECTIONS.get(key_of(text), "")
+
+
+def _may_have_directions(values: set[str]) -> bool:
+    """Return whether a column may say long or short. A single letter among other texts may be a name."""
+    return any(len(text) > 1 and _read_direction(text) for text in values) or all(map(_read_direction, values))
 
 
 def _read_spelt_side(text: str) -> str:

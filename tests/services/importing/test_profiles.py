@@ -221,3 +221,26 @@ def test_an_encoding_for_all_files_does_not_garble_a_name(tmp_path, name, own, s
     data = f"name,roles,country\n{name},investor,DE".encode(own)
     assert "another encoding" in problems(read(tmp_path, data, encoding=shared))[0][2]
     assert read(tmp_path, data, encoding=own)[0][1]["name"] == name
+
+
+def positions(header, *cells):
+    return "\n".join([f"Account,ISIN,Quantity,{header}", *(f"Ann,{BOND},{cell}" for cell in cells)])
+
+
+@pytest.mark.parametrize(
+    ("header", "long", "short"),
+    [("Position Direction", "LONG", "SHORT"), ("Long/Short", "Long", "Short"), ("L/S", "L", "S")],
+)
+def test_a_short_position_is_not_read_as_a_long_one(tmp_path, header, long, short):
+    text = positions(header, f"300,{long}", f"40,{short}")
+    [(row, column, cause)] = problems(read(tmp_path, text, table="holdings", ignore=[header]))
+    assert (row, column) == (3, header)
+    assert "the position is short" in cause
+    signed = read(tmp_path, text.replace(",40,", ",-40,"), table="holdings", ignore=[header])
+    assert [cells["quantity"] for _, cells in signed] == ["300", "-40"]
+
+
+@pytest.mark.parametrize(("header", "other", "cell"), [("Long/Short Term", "Long", "Short"), ("Short Name", "OS", "S")])
+def test_a_tax_lots_term_and_a_name_are_no_direction(tmp_path, header, other, cell):
+    found = read(tmp_path, positions(header, f"300,{other}", f"40,{cell}"), table="holdings", ignore=[header])
+    assert [cells["quantity"] for _, cells in found] == ["300", "40"]
