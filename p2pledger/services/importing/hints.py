@@ -37,6 +37,8 @@ PRICE: Final = re.compile(
     r"price|\bpx\b|\bnav\b|\bquote\b|\brate$|\bprix|\bcours\b|koers|\bkurs|preis|\bpris\b|prezzo|precio|preco|cotac"
     r"|\bcena|hinta|价|價|単価"
 )
+ORDER_PRICE: Final = re.compile(r"limit|\bstop|委托")
+"""Matches a price that an order names, and at which it need not have traded."""
 COST: Final = re.compile(
     r"cost|\bbasis|average|\bavg|purchase|book|prev|change|limit|\bstop|strike|einstand|revient|成本|买入|保本|取得|委托"
 )
@@ -78,8 +80,10 @@ OTHER_DATE: Final = re.compile(
     r"|^(?:date )?time$"
 )
 REFERENCE: Final = re.compile(
-    r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument|exchange|market|price))"
-    r"(?:.*(?:trade|trans|exec|deal|fill|confirm|contract|ticket).*(?:\bid|\bref|\bno\b|\bnr\b|num|#)|id$|.*referen[cz])"
+    r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument|exchange|market|price"
+    r"|document|\brow\b))"
+    r"(?:.*(?:trade|trans|exec|deal|fill|confirm|contract|ticket).*(?:\bid|\bref|\bno\b|\bnr\b|num|#)|id$|.*referen[cz]"
+    r"|avrakningsnota$)"
 )
 IDENTIFIER: Final = re.compile(r"id$|\bref|\bno$|\bnr$|number|nummer|numero|#|[编序]号|番号")
 SECURITY_CODE: Final = re.compile(

@@ -168,6 +168,8 @@ class _Proposal:
             if self._has_priced_net_amount() and not hints.CHARGE.search(words):
                 return True
             is_further_price = bool(hints.PRICE.search(words)) and "price" in layout.places
+            if is_further_price and "amount" in missing and not hints.ORDER_PRICE.search(words):
+                return False  # The price will give the payment, and nothing shows which of the two was paid.
             return is_confirmed or is_further_price or self._repeats_amount(at) or self._is_unrelated(at)
         if kind is Kind.SIDE:
             return "side" not in missing

@@ -219,8 +219,8 @@ class Roles:
         prices = [at for at in self._hinted(hints.PRICE, numbers) if not hints.RATE.search(self._words[at])]
         counts = [at for at in self._hinted(hints.QUANTITY, numbers) if at not in prices]
         counts = [at for at in counts if not hints.PART_OF_QUANTITY.search(self._words[at])]
-        if self.table == "holdings":
-            prices = [at for at in prices if not hints.COST.search(self._words[at])]
+        other_price = hints.COST if self.table == "holdings" else hints.ORDER_PRICE
+        prices = [at for at in prices if not other_price.search(self._words[at])]
         counts, prices = self._having("quantity") or counts, self._having("price") or prices
         products = [*filter(self._may_be_payment, numbers), *self._having("amount", "gross_amount", "market_value")]
         pairs = [
@@ -252,7 +252,9 @@ class Roles:
                 self._assign("amount", sole)
             return next(iter(self._having("amount")), None)
         fitting = [at for at in (*known, *free) if self._fits(quantity, price, at)]
-        unhinted = filter(self._may_be_payment, self._free(Kind.NUMBER))
+        # A second quantity would fit any price near 100, as a percentage.
+        others = (at for at in self._free(Kind.NUMBER) if self._single([quantity, at]) is None)
+        unhinted = filter(self._may_be_payment, others)
         fitting = fitting or [at for at in unhinted if self._fits(quantity, price, at)]
         nets = [at for at in fitting if self._includes_charges(quantity, price, at)]
         choices = nets or fitting

@@ -198,3 +198,34 @@ def test_rows_are_shown_although_defaults_are_missing(tmp_path):
     assert "assuming settlement_date T+2 and currency USD" in text
     assert f"(COUNTERPARTY) sells 10 {BOND} to A for 504 USD" in text
     assert len(questions(text)) == 3
+
+
+def orders(header, cells):
+    return f"Trade Date,Side,ISIN,Ccy,{header}\n2026-03-16,Buy,{BOND},EUR,{cells}"
+
+
+@pytest.mark.parametrize("average", ["50.25", "51.00"])
+def test_without_an_amount_a_second_price_is_a_question(tmp_path, average):
+    text, _ = draft(tmp_path, orders("Qty,Price,Avg Price", f"10,51.00,{average}"))
+    assert '"Avg Price" = "?"' in text
+
+
+def test_an_orders_limit_is_not_proposed_as_its_price(tmp_path):
+    text, _ = draft(tmp_path, orders("Qty,Limit Price", "10,51.00"))
+    assert '"Limit Price" = "?"' in text
+    text, _ = draft(tmp_path, orders("Qty,Price,Limit Price", "10,50.25,51.00"))
+    assert '"Limit Price" = "ignore"' in text
+
+
+@pytest.mark.parametrize("price", ["100.00", "101.00"])
+def test_a_second_quantity_is_no_amount_at_a_price_near_100(tmp_path, price):
+    text, rows = draft(tmp_path, orders("Filled,Qty,Price", f"10,10,{price}"))
+    assert '"Filled" = "amount"' not in text
+    assert rows[-1].column == "amount"
+    assert "trades need this column" in rows[-1].cause
+
+
+def test_the_reference_is_the_contract_notes_number_and_not_its_documents(tmp_path):
+    header = "Qty,Net Amount,Contract document ID,Contract row ID,Avräkningsnota"
+    _, [(_, cells)] = draft(tmp_path, orders(header, "10,502.50,f41,r7,880021"))
+    assert cells["reference"] == "880021"
