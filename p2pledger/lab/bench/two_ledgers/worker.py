@@ -25,6 +25,7 @@ from p2pledger.engine.rpc.staleness import StaleAnswer
 from p2pledger.engine.server.hosting.children import end_child, end_with_parent, module_command, open_child
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.market.cross_ledger import CrossTerms
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.schemas import Operation
 from p2pledger.services.relay.linked import LinkedLedgers, connect_linked
 from p2pledger.services.relay.views import hash_of, votes_on
@@ -71,7 +72,8 @@ class Worker:
         await end_child(self.process)
 
 
-async def _act(linked: LinkedLedgers, on: str, orders: Sequence[Order]) -> None:
+async def _act(linked: LinkedLedgers, on: str, orders: Sequence[Order]) -> bool:
+    """Carry out the orders. Return False if a transaction has expired, as it does while its ledger is halted."""
     ledger, client = linked[on], linked[on].client
     own, votes = hash_of(client), await votes_on(client, [order.terms.id for order in orders])
     signed = []
@@ -82,7 +84,7 @@ async def _act(linked: LinkedLedgers, on: str, orders: Sequence[Order]) -> None:
             operations: list[Operation] = [terms.refusal(own, deliverer) if is_refused else terms.earmark(own)]
             payer, keypairs = await ledger.signing((), payer=(await ledger.names()).name_of(deliverer) or "")
             signed.append((await client.draft(operations, payer)).sign(keypairs))
-    await client.submit_and_wait(signed)
+    return all(outcome.reason is not Reason.EXPIRED for outcome in await client.submit_and_wait(signed))
 
 
 def _unread(directory: Path, done: set[Path]) -> list[Path]:
@@ -100,8 +102,8 @@ async def _run(directory: Path, role: str) -> None:
                 orders = [Order(CrossTerms.decode(data), acts) for data, acts in msgpack.unpackb(path.read_bytes())]
                 with suppress(ConnectionLost, TimedOut, StaleAnswer):
                     await linked[role].client.reconnect()
-                    await _act(linked, role, orders)
-                    done.add(path)
+                    if await _act(linked, role, orders):
+                        done.add(path)
             await trio.sleep(_POLL_S)
 
 
