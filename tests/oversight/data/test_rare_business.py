@@ -124,8 +124,8 @@ def test_trades_are_exported_across_a_reorganisation(days, kind):
     found = pick(read(days, "trades"), "seller_reference agreed_quantity settled_quantity settled_amount status")
     assert set(found) == {
         ("0-CUT", "20", "20", "10.00", "settled"),
-        ("0-BLOCK", "10", "10", "10.00", "settled"),
-        ("0-NET", "10", "10", "10.00", "settled"),
+        ("0-BLOCK", "20", "20", "10.00", "settled"),
+        ("0-NET", "20", "20", "10.00", "settled"),
     }
 
 
