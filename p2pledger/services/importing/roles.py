@@ -12,7 +12,7 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
-from p2pledger.primitives.decimals import QUOTIENT, exactly
+from p2pledger.primitives.decimals import EXACT, QUOTIENT, exactly
 from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import match_value, possible_dates
 from p2pledger.services.importing.columns import COLUMNS
@@ -212,7 +212,7 @@ class Roles:
 
     def has_fractions(self, at: int) -> bool:
         """Return whether a column has numbers with decimals, which identify nothing."""
-        return any(each != each.to_integral_value() for each in self.sample.numbers(at) or ())
+        return any(each != EXACT.to_integral_value(each) for each in self.sample.numbers(at) or ())
 
     def _propose_quantity_and_price(self) -> tuple[int | None, int | None]:
         numbers = self._free(Kind.NUMBER)
