@@ -317,6 +317,17 @@ static int count_charges(const struct p2l_leg *legs, int count)
 /* Whether a principal leg may have an end that is neither of the two firms: has_agents_price in labels.py. */
 static int may_have_agent(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_leg *legs, int count)
 {
+    const uint8_t *one = key->subject, *other = key->subject + 32, *firm, *other_firm;
+    if (!p2l_holder_of(state, one, &firm) || !p2l_holder_of(state, other, &other_firm))
+        return 1;
+    const int is_within_firm = memcmp(firm, other_firm, 32) == 0; /* Then the traders are exactly these two accounts. */
+    for (int i = 0; i < count && is_within_firm; i++) {
+        const uint8_t *giver = legs[i].deliverer, *taker = legs[i].receiver;
+        const int is_between = (memcmp(giver, one, 32) == 0 && memcmp(taker, other, 32) == 0) ||
+                               (memcmp(giver, other, 32) == 0 && memcmp(taker, one, 32) == 0);
+        if (!legs[i].is_charge && !is_between)
+            return 1;
+    }
     for (int i = 0; i < count; i++) {
         const int giver = p2l_trade_key_bit(key, state, legs[i].deliverer), taker = p2l_trade_key_bit(key, state, legs[i].receiver);
         if (!legs[i].is_charge && (giver <= 0 || taker <= 0 || giver == taker))

@@ -9,6 +9,7 @@ from p2pledger.market.features.settlement.matching import rekeying
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold
+from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
 from tests.market.features.settlement.priced import (
     SSE,
@@ -132,6 +133,26 @@ def test_an_earlier_trade_keeps_its_guarantee_unless_its_price_goes_to_an_agent(
     world.do(SetHold(made.id, ACCOUNTS["a"], True), "a")
     upgrade(world)
     assert settled(world).get("b shares", 0) == bought
+
+
+def test_nor_if_the_agent_is_a_third_account_of_the_same_firm():
+    world, legs = founded(9), "a>a/1 7 shares, a/1>a/2 700 price"
+    send(world, report("a>a/1 7 shares, a/1>a/2 700, a/1>tax 3"))
+    upgrade(world)
+    send(world, side("a", "a/1", legs), side("a/1", "a", legs))
+    assert settled(world)["a/1 shares"] == 7
+
+
+@pytest.mark.parametrize(("is_closed", "others"), [(True, 0), (False, 63), (False, 64)])
+def test_nor_in_a_closed_network_or_behind_many_cheaper_trades(is_closed, others):
+    world, legs = founded(9), "a>b 7 shares, b>agent 700 price"
+    if is_closed:
+        close(world)
+    send(world, report("a>b 7 shares, b>agent 700, c>sse 3"))
+    upgrade(world)
+    send(world, *(report("a>b 7 shares, b>a 600", f"U{number}") for number in range(others)))
+    send(world, side("a", "b", legs), side("b", "a", legs))
+    assert settled(world)["agent"] == 700
 
 
 def test_a_side_that_restates_a_third_firms_fee_is_in_doubt_before_the_pass(monkeypatch):

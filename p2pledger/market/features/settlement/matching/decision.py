@@ -202,16 +202,17 @@ def _trade_with_inferred_price(books: Books, block: BlockContext, side: TradeRec
     """Return an earlier trade that a side with a paying agent may repeat, whatever its cash; empty if there is none.
 
     Beside an agent's price, rules version 9 counted further fees as price. The side need not know them, so it cannot
-    find that trade by its figures.
+    find that trade by its figures. The answer reveals no price. If the search is cut short, the side is in doubt too.
     """
     if price_height(books) <= 1 or not has_agents_price(books, side.legs):
         return _NO_TRADE
     any_cash = terms_key(books, key, side.row, side.legs)._replace(tolerance=U64_MAX)
-    for identifier, _ in with_equal_terms(books, any_cash, key.bit_of(books, side.sender), BOTH_FIRMS):
-        block.effort.note(SlowPath.LISTED_TRADE)
-        trade = load_trade(books, identifier)
-        if trade and has_unclear_price(books, trade.row, trade.legs):
-            return _NO_TRADE if _hides_price(books, block, side, identifier) else trade.id
+    for class_ in key.bit_of(books, side.sender), BOTH_FIRMS:
+        for count, (identifier, _) in enumerate(with_equal_terms(books, any_cash, class_, limit=MAX_CANDIDATES + 1)):
+            block.effort.note(SlowPath.LISTED_TRADE)
+            trade = load_trade(books, identifier)
+            if count == MAX_CANDIDATES or (trade and has_unclear_price(books, trade.row, trade.legs)):
+                return TradeId(identifier)
     return _NO_TRADE
 
 
