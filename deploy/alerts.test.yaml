@@ -29,12 +29,13 @@ tests:
       - {series: 'p2pledger_proposals_total{instance="busy",validator="A",outcome="excused"}', values: 0+1x90}
       - {series: 'p2pledger_proposals_total{instance="busy",validator="A",outcome="withheld"}', values: 0x30 1x60}
       - {series: 'p2pledger_proposals_total{instance="idle",validator="A",outcome="missed"}', values: 0x30 1x60}
-      - {series: 'p2pledger_service_state{instance="idle",service="node",state="starting"}', values: _x41 1x2 stale}
+      - {series: 'p2pledger_service_state{instance="idle",service_kind="node",state="starting"}', values: _x41 1x2 stale}
       - {series: 'p2pledger_clock_skew_seconds{instance="idle"}', values: -0.1x30 3 0.1x60}
       - {series: 'p2pledger_ledger_ahead_seconds{instance="idle"}', values: 0x90}
-      - {series: 'p2pledger_ready{instance="idle",service="node"}', values: 1x40 0x5 1x45}
+      # The label 'service' is that of a ServiceMonitor.
+      - {series: 'p2pledger_ready{instance="idle",service="bank-node",service_kind="node"}', values: 1x40 0x5 1x45}
       - {series: 'up{job="p2pledger-services",instance="relay"}', values: 1x40 0 1x50}
-      - {series: 'p2pledger_ready{instance="relay",service="relay"}', values: 1x41 0 1x50}
+      - {series: 'p2pledger_ready{instance="relay",service_kind="relay"}', values: 1x41 0 1x50}
       - {series: 'p2pledger_link_live{instance="relay"}', values: 1x90}
       - {series: 'p2pledger_link_trust_period_seconds{instance="relay"}', values: 7200x90}
       - {series: 'p2pledger_link_expiry_timestamp_seconds{instance="relay"}', values: 7200x29 9000x29 10800x30}
@@ -58,7 +59,7 @@ tests:
       - {series: 'p2pledger_has_parked_tasks{instance="h"}', values: 1x20}
       - {series: 'p2pledger_log_lines_total{instance="i",level="error"}', values: 0x10 1x10}
       - {series: 'p2pledger_damaged{instance="j",kind="block"}', values: 0 1x20}
-      - {series: 'p2pledger_service_state{instance="k",service="node",state="starting"}', values: 1x20}
+      - {series: 'p2pledger_service_state{instance="k",service="bank-node",service_kind="node",state="starting"}', values: 1x20}
       - {series: 'p2pledger_clock_skew_seconds{instance="l"}', values: 0 -0.8x20}
       - {series: 'p2pledger_clock_skew_seconds{instance="m"}', values: 0 3600x20}
       - {series: 'p2pledger_ledger_ahead_seconds{instance="n"}', values: 0 60x20}
@@ -146,7 +147,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="p2pledger-services",instance="a"}', values: 1 0x40}
-      - {series: 'p2pledger_ready{instance="b",service="fix"}', values: 1 0x40}
+      - {series: 'p2pledger_ready{instance="b",service_kind="fix"}', values: 1 0x40}
       - {series: 'p2pledger_service_state{instance="c",state="degraded"}', values: 1x40}
       - {series: 'p2pledger_link_live{instance="d"}', values: 1x40}
       - {series: 'p2pledger_link_trust_period_seconds{instance="d"}', values: 3600x40}

@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot vote: its signer or hardware module does not answer"
       - alert: P2PLedgerSlowStart
-        expr: p2pledger_service_state{service="node",state="starting"} == 1
+        expr: p2pledger_service_state{service_kind="node",state="starting"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -160,17 +160,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down or hangs"
       - alert: P2PLedgerServiceNotReady
-        expr: p2pledger_ready{service!="node"} == 0
+        expr: p2pledger_ready{service_kind!="node"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.service }} at {{ $labels.instance }} cannot work; its /health says why"
+          summary: "{{ $labels.service_kind }} at {{ $labels.instance }} cannot work; its /health says why"
       - alert: P2PLedgerServiceDegraded
         expr: p2pledger_service_state{state="degraded"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.service }} at {{ $labels.instance }} needs its operator; its /health says why"
+          summary: "{{ $labels.service_kind }} at {{ $labels.instance }} needs its operator; its /health says why"
       # A working relayer renews a link before a quarter of its trust period has passed.
       - alert: P2PLedgerLinkExpiring
         expr: >-

@@ -163,7 +163,7 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     for address in services.addresses.values():
         promtool("check", "metrics", text=get(address, "/metrics")[1])
     wait_until(
-        lambda: {series["service"] for series in query("p2pledger_ready == 1")},
+        lambda: {series["service_kind"] for series in query("p2pledger_ready == 1")},
         lambda found: found == set(services.addresses),
     )
 

@@ -69,7 +69,9 @@ def test_the_endpoints_follow_the_status(port: int, capsys: pytest.CaptureFixtur
         statuses.clear()  # A bug in a check.
         assert (await get(port, "/health"))[0] == 500
         statuses.append(serving_status())
-        families = text_string_to_metric_families((await get(port, "/metrics"))[1])
+        families = list(text_string_to_metric_families((await get(port, "/metrics"))[1]))
+        labels = {name for family in families for one in family.samples for name in one.labels}
+        assert labels == {"kind", "level", "service_kind", "state"}, "a ServiceMonitor replaces the label 'service'"
         samples = {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
         assert samples["p2pledger_jobs_total", 'a"\n\\'] == 3
         assert samples["p2pledger_ready", "sample"] == samples["p2pledger_log_lines_total", "error"] == 1

@@ -178,8 +178,9 @@ class Probe:
 
     async def metrics(self) -> Metrics:
         status, metrics = await self.status(), Metrics()
-        metrics.add("ready", "1 while it can do its work.", {label_set(service=self.name): int(status.is_ready)})
-        metrics.add("service_state", "1 for its current state.", {label_set(service=self.name, state=status.state): 1})
+        kind = label_set(service_kind=self.name)  # A ServiceMonitor gives each target its own label ``service``.
+        metrics.add("ready", "1 while it can do its work.", {kind: int(status.is_ready)})
+        metrics.add("service_state", "1 for its current state.", {kind + label_set(state=status.state): 1})
         metrics.add("start_time_seconds", "Unix time of its start.", self._started_s, "process_")
         metrics.add_process(status.is_healthy, self.log_counts, time.process_time(), resident_mib())
         if not self._is_stopping:
