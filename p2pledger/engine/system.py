@@ -22,6 +22,7 @@ import socket
 import struct
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -436,6 +437,16 @@ def _read_core_ticks() -> tuple[int, int]:
     lines = (line.split(maxsplit=9) for line in Path("/proc/stat").read_text().splitlines())
     rows = [[int(word) for word in words[1:9]] for words in lines if words[0] in cores]
     return sum(map(sum, rows)), sum(row[3] + row[4] for row in rows)
+
+
+def thread_clock() -> Callable[[], int] | None:
+    """Return a function by which other threads read this thread's processor time in nanoseconds; None on macOS.
+
+    The function raises OSError after this thread has ended.
+    """
+    if sys.platform == "linux" and hasattr(time, "pthread_getcpuclockid"):
+        return partial(time.clock_gettime_ns, time.pthread_getcpuclockid(threading.get_ident()))
+    return None
 
 
 class RunQueueClock:

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import signal
-import threading
 from collections import Counter
 from collections.abc import Callable, Generator
 from contextlib import closing
 from dataclasses import asdict
 
-import trio
-
 from p2pledger.cli.output import counted, echo, emit
 from p2pledger.engine.server.hosting.runner import STOP_SIGNALS, Runner
+from p2pledger.engine.server.hosting.watched_thread import StopEvent, run_watched
 from p2pledger.engine.server.observability.monitoring import Metrics, Status, blocked_status, serving_status
 from p2pledger.oversight.data.follow import Reached, Waiting, Written
 
@@ -22,7 +20,7 @@ def report(start: Callable[..., Generator[Written | Reached | Waiting]], address
 
     ``address`` is where the health probe listens.
     """
-    runner, stop = Runner("export", address), threading.Event()
+    runner, stop = Runner("export", address), StopEvent()
     height, fault, counts = -1, "", Counter[str]()
 
     def export() -> None:
@@ -57,7 +55,7 @@ def report(start: Callable[..., Generator[Written | Reached | Waiting]], address
 
     async def run() -> None:
         runner.notify_started()
-        await trio.to_thread.run_sync(export)
+        await run_watched(export, stop, runner.probe)
 
     runner.on_stop = request_stop
     runner.probe.set_callbacks(check, measure)

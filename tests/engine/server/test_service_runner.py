@@ -112,6 +112,21 @@ def test_systemd_is_notified_of_start_and_stop(number: signal.Signals, monkeypat
     assert (signal.getsignal(signal.SIGHUP), signal.getsignal(number), logging.root.handlers) == before
 
 
+def test_a_service_that_hangs_is_not_live_and_starves_the_watchdog(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    runner, name = Runner("sample", f"127.0.0.1:{port}"), f"p2pledger-test-{os.getpid()}"
+    runner.probe.hang = "it hangs"
+
+    async def work() -> None:
+        await trio.lowlevel.wait_readable(manager)
+        assert manager.recv(1_024) == b"STATUS=blocked: it hangs"
+        assert await get(port, "/live") == (503, "it hangs\n")
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{name}")
+        monkeypatch.setenv("NOTIFY_SOCKET", f"@{name}")
+        runner.run(work)
+
+
 def test_ctrl_c_ends_a_prompt_for_a_passphrase(monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr(passphrases, "getpass", lambda prompt: signal.raise_signal(signal.SIGINT))

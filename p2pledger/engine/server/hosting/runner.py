@@ -133,11 +133,11 @@ class Runner:
         return self.can_write()
 
     async def _report_status(self) -> None:
-        """Keep the line of ``systemctl status`` current, and show the watchdog that the event loop runs."""
+        """Keep the line of ``systemctl status`` current, and feed the watchdog unless the service hangs."""
         while True:
             line = "unknown"
             with suppress(Exception):  # Monitoring must not end the service.
                 status = await self.probe.status()
                 line = " ".join(f"{status.state}: {status.sentence}".split())[:500]
-            system.notify_service_manager(f"WATCHDOG=1\nSTATUS={line}")
+            system.notify_service_manager(f"STATUS={line}" if self.probe.hang else f"WATCHDOG=1\nSTATUS={line}")
             await trio.sleep(_STATUS_INTERVAL_S)

@@ -86,7 +86,7 @@ async def _build_reply(method: str, path: str, probe: Probe) -> Reply:
     if method not in ("GET", "HEAD"):
         return _reply(405, "The methods are GET and HEAD.\n")
     if path == "/live":
-        return _reply(200, "live\n")
+        return _reply(503, f"{probe.hang}\n") if probe.hang else _reply(200, "live\n")
     if path == "/metrics":
         page = await trio.to_thread.run_sync(str, await probe.metrics())  # The first page imports its library.
         return _reply(200, page, "text/plain; version=0.0.4; charset=utf-8")

@@ -140,6 +140,8 @@ class Probe:
     def __init__(self, name: str) -> None:
         self.name = name
         self.reload_fault = ""
+        self.hang = ""
+        """While the service hangs although its event loop runs, a sentence that says so. It then needs a restart."""
         self.log_counts = Counter[str]()
         """Lines of the log by level."""
         self._started_s = time.time()
@@ -170,6 +172,8 @@ class Probe:
     async def _find_status(self) -> Status:
         if self._is_stopping:
             return Status("stopping", "it finishes its work")
+        if self.hang:
+            return blocked_status(self.hang)
         if self._check is None:
             return Status("starting", "it has not finished its start")
         with trio.move_on_after(_CHECK_TIMEOUT_S):
