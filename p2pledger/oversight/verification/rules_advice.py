@@ -33,6 +33,7 @@ RISKS: Final = {
     Gate.FORMER_KEYS: "A key that was rotated out in another directory can be given to an account again.",
     Gate.BOUNDS_DECIDE_NOTHING: "A default that is declared before the day's price can cost creditors their claims.",
     Gate.CLOSURES_EXTEND_FAILS: "A failing trade can expire a day early after a closure that was announced ahead.",
+    Gate.SOVEREIGN_DEBT_BY_CFI: "A government bond that its market has not categorised pays twice the penalty rate.",
     Gate.CLOSURES_KEEP_RANK: "A queued trade loses its rank if its day is closed before its retry.",
 }
 """For each version gate, the risk to a network whose rules version lacks it, the gravest first."""

@@ -264,6 +264,10 @@ class Gate(Enum):
         "No closed day counts toward a failing trade's expiry, however early it is known.",
     )
     EVENTS_IN_SETTLEMENT_CURRENCY = 10, "A new contract's events that pay nothing are in its settlement currency too."
+    SOVEREIGN_DEBT_BY_CFI = (
+        10,
+        "Debt whose CFI code shows a public issuer or guarantor pays the sovereign penalty rate.",
+    )
     RESERVED_PERMISSION_NAMES = 10, "A new permission cannot be named like the status of an instruction."
 
     def __init__(self, since: int, description: str) -> None:

@@ -37,11 +37,14 @@ class Categorised(SchemaRecord):
     """The name of the security's penalty category."""
 
 
+SOVEREIGN_DEBT: Final = "sovereign_debt"
+"""A category of this name and without a CFI prefix covers the codes of sovereign debt, which share no prefix."""
+
 EU_2017_389: Final = (
     PenaltyRate("liquid_shares", read_rate("0.01%")),
     PenaltyRate("illiquid_shares", read_rate("0.005%"), "ES"),
     PenaltyRate("sme_non_debt", read_rate("0.0025%")),
-    PenaltyRate("sovereign_debt", read_rate("0.001%")),
+    PenaltyRate(SOVEREIGN_DEBT, read_rate("0.001%")),
     PenaltyRate("other_debt", read_rate("0.002%"), "D"),
     PenaltyRate("sme_debt", read_rate("0.0015%")),
     PenaltyRate("other", read_rate("0.005%")),

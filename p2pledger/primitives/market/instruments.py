@@ -19,6 +19,7 @@ from p2pledger.primitives.schema.schemas import ASCENDING, Operation, within, ze
 
 PARTS_PER_MILLION: Final = 1_000_000
 _CFI_PATTERN: Final = re.compile(r"[ECDRFOSHIJKLTM][A-Z]{5}")
+_SOVEREIGN_DEBT_PATTERN: Final = re.compile(r"DN....|D[ABCGTWY].[TC]..")
 _MIC_PATTERN: Final = re.compile(r"[A-Z0-9]{4}")
 _CURRENCY_PATTERN: Final = re.compile(r"[A-Z]{3}")
 
@@ -42,6 +43,14 @@ class InstrumentStatus(IntEnum):
 def is_valid_cfi(text: str) -> bool:
     """Check the format of ISO 10962: a category in use, a group, and four attributes, in capital letters."""
     return _CFI_PATTERN.fullmatch(text) is not None
+
+
+def is_sovereign_debt(cfi: str) -> bool:
+    """Return whether a CFI code shows a municipal bond, or debt with a state's (T) or a supranational (C) guarantee.
+
+    The guarantee is the fourth letter, except in structured products, depositary receipts and the group of others.
+    """
+    return _SOVEREIGN_DEBT_PATTERN.fullmatch(cfi) is not None
 
 
 def is_valid_mic(text: str) -> bool:

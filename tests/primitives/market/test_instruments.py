@@ -8,6 +8,7 @@ from p2pledger.primitives.market.instruments import (
     Describe,
     Nature,
     SetHolderRules,
+    is_sovereign_debt,
     is_valid_cfi,
     is_valid_currency,
     is_valid_mic,
@@ -17,6 +18,11 @@ from tests.market.small_market import key
 
 A = bytes(31) + b"a"
 BOND = asset_id("DE0005140008@CSDC")
+
+
+def test_sovereign_debt_is_known_by_its_guarantee_or_group():
+    assert all(map(is_sovereign_debt, ["DBFTFB", "DTVCFR", "DYZTXR", "DNFUFB", "DGFTAR"]))
+    assert not any(map(is_sovereign_debt, ["", "DBFUFB", "DTFSFB", "DBCGTB", "DDBCUF", "DEATXX", "ESVTFR"]))
 
 
 @pytest.mark.parametrize("cfi", ["DBFTFB", "ESVUFR", "FFICSX", "MMXXXX"])

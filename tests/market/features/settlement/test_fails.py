@@ -92,11 +92,28 @@ def test_10000_liquid_shares_at_50_two_business_days_late_cost_100(due: int, lat
     ("category", "cfi", "amount"),
     [
         ("sme_non_debt", "ESVUFR", 12_50), ("sovereign_debt", "DBFTFB", 5_00), ("sme_debt", "DBFTFB", 7_50),
-        ("", "ESVUFR", 25_00), ("", "DBFTFB", 10_00), ("", "CIOGEU", 25_00),
+        ("", "ESVUFR", 25_00), ("", "DBFUFB", 10_00), ("", "CIOGEU", 25_00), ("other_debt", "DBFTFB", 10_00),
     ],
 )  # fmt: skip
 def test_the_rates_of_the_annex(category: str, cfi: str, amount: int) -> None:
-    world = market(securities=(Categorised(SHARE, category),))
+    assert_penalty(market(securities=(Categorised(SHARE, category),)), cfi, amount)
+
+
+@pytest.mark.parametrize(("rules_version", "amount"), [(9, 10_00), (10, 5_00)])
+def test_a_government_bond_pays_the_sovereign_rate_by_its_cfi_code(rules_version: int, amount: int) -> None:
+    world = market(securities=())
+    world.rules_version = rules_version
+    assert_penalty(world, "DBFTFB", amount)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("category", "prefix"), [("sovereign_debt", "DY"), ("public_debt", "")])
+def test_a_markets_own_category_does_not_take_government_bonds(category: str, prefix: str) -> None:
+    rates = PenaltyRate(category, read_rate("0.001%"), prefix), PenaltyRate("rest", read_rate("0.01%"))
+    assert_penalty(market(rates=rates, securities=()), "DBFTFB", 50_00)
+
+
+def assert_penalty(world: World, cfi: str, amount: int) -> None:
     described = Describe(CSDC, SHARE, Nature.NATIVE, cfi, "", "ACME", "CNY", 0, 0, 0, "CN")
     active = SetStatus(CSDC, SHARE, InstrumentStatus.ACTIVE)
     world.do([Accredit(CSDC, account("issuer"), 0), described, active], "csdc", "issuer")

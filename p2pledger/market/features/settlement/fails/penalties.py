@@ -219,7 +219,7 @@ def penalties_for(
     """Yield one day's pending penalties of the accounts at fault."""
     for index, debtor, creditor, is_for_cash in _late_legs(books, block, legs, at_fault):
         leg = legs[index]
-        rate = max(NO_RATE, rules.cash_rate) if is_for_cash else daily_rate(books, rules, leg.asset)
+        rate = max(NO_RATE, rules.cash_rate) if is_for_cash else daily_rate(books, block, rules, leg.asset)
         rate_days = _YEAR_DAYS if is_for_cash else 1
         is_delivery = creditor == leg.taker and not is_for_cash
         yield Penalty(day, index, debtor, creditor, leg.asset, leg.amount, is_delivery, rate, rate_days, rules.money)

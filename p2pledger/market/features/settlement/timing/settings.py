@@ -9,8 +9,11 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.instruments import class_of
 from p2pledger.market.conditions.markets import LAST_ATTEMPT_MS, market_of, next_cycle_ms
+from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.fails import SetFailRules
+from p2pledger.primitives.market.fails import SOVEREIGN_DEBT, PenaltyRate, SetFailRules
+from p2pledger.primitives.market.instruments import is_sovereign_debt
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.schema.schemas import since
 
@@ -49,15 +52,21 @@ def fail_rules_of(books: Books, calendar: str) -> SetFailRules | None:
     return None if row is None else row.terms
 
 
-def daily_rate(books: Books, rules: SetFailRules, asset: bytes) -> int:
+def daily_rate(books: Books, block: BlockContext, rules: SetFailRules, asset: bytes) -> int:
     """Return a security's encoded daily penalty rate.
 
     It is the rate of the security's assigned category, else the first rate that fits its CFI code, else the last rate.
     """
     named, cfi = books.row(CategoryRow, CategoryRow.key(calendar_key(rules.calendar), asset)), class_of(books, asset)
     fitting = [each for each in rules.rates if named is not None and each.category == named.category]
-    fitting += [each for each in rules.rates if each.cfi and cfi.startswith(each.cfi)]
+    fitting += [each for each in rules.rates if _fits(block, each, cfi)]
     return (fitting[0] if fitting else rules.rates[-1]).rate
+
+
+def _fits(block: BlockContext, rate: PenaltyRate, cfi: str) -> bool:
+    if rate.cfi:
+        return cfi.startswith(rate.cfi)
+    return rate.category == SOVEREIGN_DEBT and is_sovereign_debt(cfi) and block.has(Gate.SOVEREIGN_DEBT_BY_CFI)
 
 
 def open_day(calendar: CalendarRow, time_ms: int) -> int | None:
