@@ -1,0 +1,25 @@
+"""The settings of the systemd units, applied in this process."""
+
+import os
+import re
+import stat
+from pathlib import Path
+
+import pytest
+
+from p2pledger.engine.storage.files import make_output_folder, open_output
+
+DEPLOY = Path(__file__).parents[2] / "deploy"
+
+
+@pytest.mark.parametrize(("folder_mode", "modes"), [(0o2750, [0o750, 0o640]), (0o755, [0o700, 0o600])])
+def test_the_exports_umask_shares_files_only_in_a_set_group_id_folder(tmp_path, folder_mode, modes):
+    [mask] = re.findall("^UMask=(.*)", (DEPLOY / "p2pledger-export.service").read_text(), re.MULTILINE)
+    tmp_path.chmod(folder_mode)
+    path, before = tmp_path / "movements/first.parquet", os.umask(int(mask, 8))
+    try:
+        make_output_folder(path.parent)
+        open_output(path).close()
+    finally:
+        os.umask(before)
+    assert [each.stat().st_mode & ~stat.S_ISGID & 0o7777 for each in (path.parent, path)] == modes
