@@ -137,7 +137,7 @@ def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Co
     """
     try:
         installed = metadata.version("vyper")
-    except metadata.PackageNotFoundError:
+    except metadata.PackageNotFoundError, metadata.MetadataNotFound:
         installed = ""
     if installed != VYPER_VERSION:
         why, hint = f"{installed} is installed" if installed else "", "Run pip install 'p2pledger[vyper]'"

@@ -46,7 +46,10 @@ def require_deployable(code: ApplicationCode) -> None:
 
 
 def require_stated_imports(code: ApplicationCode) -> None:
-    """Raise InvalidInput ``bad_application`` if a version uses code or input that no hash or version fixes."""
+    """Raise InvalidInput ``bad_application`` if a version uses code or input that no hash or version fixes.
+
+    Raises BadConfiguration ``application_libraries`` if an installation is damaged.
+    """
     imported = {name.partition(".")[0] for name in outside_imports(code.source)}
     if dynamic := sorted(imported & _DYNAMIC_IMPORTERS):
         raise _unfixed_import(code, dynamic[0], "it loads code that the hash does not cover", "Use import statements")
@@ -55,7 +58,13 @@ def require_stated_imports(code: ApplicationCode) -> None:
         return
     from importlib import metadata  # Importing it takes long, and most applications use no library.
 
-    providers, stated, unstated = metadata.packages_distributions(), _stated_versions(code), {}
+    try:
+        providers = metadata.packages_distributions()
+    except metadata.MetadataNotFound:
+        what = "the installed libraries cannot be listed: a .dist-info or .egg-info folder has no metadata"
+        hint = "Delete that folder from site-packages, and install its library again"
+        raise BadConfiguration(what, hint=hint, code="application_libraries") from None
+    stated, unstated = _stated_versions(code), {}
     for module in outside:
         libraries = [metadata.distribution(name) for name in providers.get(module, ())]
         if not libraries or any(map(_is_editable, libraries)):
@@ -99,5 +108,5 @@ def _installed_version(name: str) -> str:
 
     try:
         return metadata.version(name)
-    except metadata.PackageNotFoundError:
+    except metadata.PackageNotFoundError, metadata.MetadataNotFound:  # A removal may leave an empty folder.
         return ""

@@ -6,7 +6,7 @@ from importlib import metadata
 import pytest
 
 from p2pledger import BadConfiguration, InvalidInput, Refused
-from p2pledger.engine.directory.application_libraries import require_stated_imports
+from p2pledger.engine.directory.application_libraries import require_libraries, require_stated_imports
 from p2pledger.engine.directory.applications import find_installed, install_application, read_application
 from p2pledger.primitives.applications.packages import Package
 from p2pledger.validation import Sandbox
@@ -79,6 +79,16 @@ def test_a_library_must_be_stated_and_installed_in_that_version(tmp_path):
         Sandbox(["alice"], application=write(tmp_path / "c.py", f"__requires__ = ['attrs==0.1']{LONE}"))
     with pytest.raises(InvalidInput, match="exact versions"):
         read_application(write(tmp_path / "d.py", f"__requires__ = ['attrs>=1']{LONE}"))
+
+
+def test_the_remains_of_a_removed_library_are_no_installation(tmp_path, monkeypatch):
+    (remains := tmp_path / "site/removed-1.0.dist-info").mkdir(parents=True)
+    (remains / "top_level.txt").write_text("removed")
+    monkeypatch.syspath_prepend(remains.parent)
+    with pytest.raises(BadConfiguration, match=r"needs removed 1\.0, and it is not installed"):
+        require_libraries(read_application(write(tmp_path / "a.py", f"__requires__ = ['removed==1.0']{LONE}")))
+    with pytest.raises(BadConfiguration, match="has no metadata"):
+        require_stated_imports(read_application(write(tmp_path / "b.py", f"import attr{LONE}")))
 
 
 @pytest.mark.parametrize(
