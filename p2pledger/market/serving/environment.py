@@ -1,10 +1,12 @@
-"""Decides whether this process has the code, the Python and the libraries for a network's application.
+"""Decides whether this process has the code, the Python, the libraries and the locale for a network's application.
 
 Code is always needed. Another Python or library may give other results, but a block whose child is final has certified
 roots to compare them with. So old blocks replay in any environment, and only the newest need the ledger's.
 """
 
 from __future__ import annotations
+
+import locale
 
 from p2pledger import core
 from p2pledger.engine.directory.application_libraries import LIBRARY_HINT, find_library_fault
@@ -41,6 +43,19 @@ def find_obstacle(state: Readable, genesis: Genesis, *, is_certified: bool) -> N
             return NodeStopped(missing.what, why=missing.why, hint=hint, code=missing.code)
         if fault and not is_certified:
             return NodeStopped(fault, hint=LIBRARY_HINT, code="application_libraries")
+    return None if is_certified else _find_locale_obstacle()
+
+
+def _find_locale_obstacle() -> NodeStopped | None:
+    """Return the stop for a process that has left the C locale, as the host of an embedded node or a library may."""
+    for category in locale.LC_TIME, locale.LC_NUMERIC:
+        if (name := locale.setlocale(category)).partition(".")[0] not in ("C", "POSIX"):
+            return NodeStopped(
+                f"this network's application needs the C locale, and this process has set {name}",
+                why="it would format dates and numbers differently from other nodes",
+                hint="Leave LC_TIME and LC_NUMERIC out of locale.setlocale, or run the node in its own process",
+                code="interpreter_options",
+            )
     return None
 
 
@@ -52,6 +67,8 @@ def explain_other_result(state: Readable, genesis: Genesis, height: int) -> Node
     if not core.compiled:
         why = "this is the reference core, on which an application's deep recursion can end at another depth"
         return NodeStopped(what, why=why, hint=CORE_HINT, code="needs_compiled_core")
+    if obstacle := _find_locale_obstacle():
+        return NodeStopped(what, why=obstacle.what, hint=obstacle.hint, code=obstacle.code)
     if others := [each for each in pythons if each != PYTHON_VERSION]:
         why = f"the validators ran it in Python {' or '.join(pythons)}, and this is {PYTHON_VERSION}"
         hint = f"Execute that block in Python {others[0]}, {sync}"

@@ -1,7 +1,7 @@
 """Refuses the directives of ``strftime`` and ``strptime`` whose result depends on the machine.
 
-Python passes most directives to the C library. Those of ISO C have one meaning in the "C" locale, which a node never
-leaves. Any other differs between libraries, or reads the local time zone, as ``%s`` does.
+Python passes most directives to the C library. Those of ISO C have one meaning in the "C" locale, outside which a node
+waits. Any other differs between libraries, or reads the local time zone, as ``%s`` does.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 import decimal
 import io
+import locale
 import pdb  # noqa: T100
 import sys
 import threading
@@ -461,6 +462,17 @@ def test_only_the_newest_blocks_need_the_python_version_of_the_genesis(sandbox):
     assert find_obstacle(state, genesis, is_certified=True) is None
     assert "ran it in Python 3.99" in str(explain_other_result(state, genesis, 1))
     assert explain_other_result(sandbox.state, sandbox.genesis, 1) is None
+
+
+@pytest.mark.parametrize("changed", [locale.LC_TIME, locale.LC_NUMERIC])
+def test_the_newest_blocks_need_the_c_locale(sandbox, monkeypatch, changed):
+    state, genesis, names = sandbox.state, sandbox.genesis, {}
+    monkeypatch.setattr(locale, "setlocale", lambda category: names.get(category, "C.UTF-8"))
+    assert find_obstacle(state, genesis, is_certified=False) is None
+    names[changed] = "de_DE.UTF-8"  # A machine may have no such locale.
+    assert "needs the C locale" in str(find_obstacle(state, genesis, is_certified=False))
+    assert find_obstacle(state, genesis, is_certified=True) is None
+    assert "has set de_DE.UTF-8" in explain_other_result(state, genesis, 1).why
 
 
 def test_a_genesis_of_an_older_python_runs_in_3_15_and_names_the_release_for_an_old_block(tmp_path, monkeypatch):
