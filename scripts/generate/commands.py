@@ -50,8 +50,8 @@ prints `waits for ...`, and has the same phrases in the JSON field `waits_for`. 
 A command that leaves out part of its own work, or must be run again, exits with a failure after its output.
 
 Files that can hold business data, such as exports, proofs, messages and drafts, are private: mode 600, in new folders
-of mode 700. To share them with a group, write them into a set-group-ID folder (`chmod 2750`), with a umask of at most 027.
-The library does the same.
+of mode 700. To share them with a group, write them into a set-group-ID folder (`chmod 2750`).
+The umask must let the group read, as 027 does. The library does the same.
 
 An amount such as `'150 units'` counts the asset's smallest units.
 
