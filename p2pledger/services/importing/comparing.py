@@ -29,6 +29,7 @@ from p2pledger.services.importing.arithmetic import StatedAmounts
 from p2pledger.services.importing.listings import propose_from_ledger
 from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position
+from p2pledger.services.importing.previews import preview_bookings
 from p2pledger.services.importing.quantities import resolve_holding
 from p2pledger.services.importing.reading import Files, stage
 from p2pledger.services.importing.report import MAX_LISTED, Problem, ProblemGroup, Sheet, group_problems
@@ -139,7 +140,7 @@ async def compare_positions(
             problems=tuple(islice(staging.problems(), MAX_LISTED)),
             problem_count=staging.problem_count,
             problem_groups=group_problems(staging.problems()),
-            sheets=tuple(staging.sheets),
+            sheets=tuple(preview_bookings(staging, market)),
             unknown={kind: tuple(values) for kind, values in staging.unknown.items()},
         )
 
@@ -195,10 +196,12 @@ class _Positions:
 
     async def _read_holding(self, row: Row) -> None:
         market, (party, code, quantity, amounts, is_template, money_fault) = self._market, row.data
+        if not (is_foreign := self._is_foreign(code := self._foreign_codes.get(code, code))):
+            market.note_instrument(code)
         account = await market.account("party", party)
         if account not in self._names:
             self._names[account] = market.name(account)
-        if self._is_foreign(code := self._foreign_codes.get(code, code)):
+        if is_foreign:
             self._foreign[account, code] = EXACT.add(self._foreign[account, code], Decimal(quantity))
             return
         line = market.asset("instrument", code)
@@ -210,6 +213,8 @@ class _Positions:
             if legs.doubt:
                 raise BadCell(*legs.doubt)
             quantity = legs.quantity
+            if shown := self._staging.shown_cells[row.source].get(row.line):
+                shown["quantity"] = quantity  # A face amount is shown in the units that are compared.
         if party.lower() != account.hex():
             self._by_name.setdefault((account, line.asset), row._replace(data=None))
         self._stated[account, line.asset] = EXACT.add(self._stated[account, line.asset], Decimal(quantity))

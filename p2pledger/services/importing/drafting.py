@@ -32,7 +32,11 @@ _SETTINGS: Final = (
     ("references", '"content"', "if rows have no references; or daily, if they restart on each trade date; or unique"),
     ("whole_days", "true", "without references: each file has all trades of its days, so files may overlap"),
     ("source", '"Broker A"', "without references: tells this sender's files from others of the same party"),
-    ("settle_from", '"2026-03-02"', "earlier settlement dates move to this one, for a history of old trades"),
+    (
+        "settle_from",
+        "",
+        "only if the ledger's holdings lack these old trades: they are delivered and paid on this date",
+    ),
     ("signed", "true", "if a sale has a negative quantity"),
     ("negative", '["charges"]', "if costs are negative; also proceeds, if the amount of a sale is"),
     ("quantity_type", '"face"', "or units"),
@@ -44,6 +48,7 @@ _SETTINGS: Final = (
     ("check_amounts", "false", "accept rows whose price is unreadable, or in another currency"),
     ("ignore", '["Notes"]', "sheets, columns and lines to leave out"),
 )
+"""Each setting, with an example and its meaning. An empty example is taken from the problem that names the setting."""
 _PER_ROW: Final = ("trade_date", "side", "quantity", "amount", "name")
 """The columns for which a draft offers no default."""
 _MAX_ASKED_CODES: Final = 3
@@ -69,32 +74,42 @@ def draft_mapping(report: Findings, format: Format | None = None) -> str:
     ``report`` is the ``Report`` of a dry run with that format, or a ``Comparison``.
     """
     format = format or Format()
-    return _Draft(report, _add_proposals(report, format), format, {}).render()
+    return _Draft(report, _add_proposals(report, format), format, {}, _collect_reasons([report])).render()
 
 
 def try_draft[T: Findings](run: Callable[[Format], T], given: Format) -> tuple[str, T]:
     """Return a drafted mapping, and the result of a run with it. ``run`` must not change the ledger."""
-    format, result = _refine(run, given, {})
+    format, runs = _refine(run, given, {})
+    result = runs[-1]
     missing = _list_missing(result, format)
     if not missing or not set(missing).isdisjoint(("table", "reference", "instrument", *_PER_ROW)):
-        return _Draft(result, format, given, {}).render(), result
+        return _Draft(result, format, given, {}, _collect_reasons(runs)).render(), result
     # With stand-ins for the missing defaults the rows can be read, which shows them and their further questions.
     assumed = {name: _USUAL_CYCLE if name == "settlement_date" else f"({name.upper()})" for name in missing}
-    format, trial = _refine(run, format, assumed)
-    if "currency" in assumed and (shown := re.search("it is shown in ([A-Z]{3})", _join_causes(trial))):
+    format, trials = _refine(run, format, assumed)
+    if "currency" in assumed and (shown := re.search("it is shown in ([A-Z]{3})", _join_causes(trials[-1]))):
         assumed["currency"] = shown[1]
-        format, trial = _refine(run, format, assumed)
-    return _Draft(trial, format, given, assumed).render(), result
+        runs += trials
+        format, trials = _refine(run, format, assumed)
+    return _Draft(trials[-1], format, given, assumed, _collect_reasons([*runs, *trials])).render(), result
 
 
-def _refine[T: Findings](run: Callable[[Format], T], format: Format, assumed: Mapping[str, str]) -> tuple[Format, T]:
-    """Add proposals until a run has no more. Return the format, and that run's result."""
+def _refine[T: Findings](
+    run: Callable[[Format], T], format: Format, assumed: Mapping[str, str]
+) -> tuple[Format, list[T]]:
+    """Add proposals until a run has no more. Return the format, and the results of all runs."""
+    results = []
     for runs_left in reversed(range(_MAX_RUNS)):
-        result = run(replace(format, defaults={**format.defaults, **assumed}))
-        if not runs_left or (proposed := _add_proposals(result, format)) == format:
+        results.append(run(replace(format, defaults={**format.defaults, **assumed})))
+        if not runs_left or (proposed := _add_proposals(results[-1], format)) == format:
             break
         format = proposed
-    return format, result
+    return format, results
+
+
+def _collect_reasons(reports: Iterable[Findings]) -> dict[str, str]:
+    """Return the reasons of all runs, since a run that follows a proposal does not make it again."""
+    return {key: why for report in reports for sheet in report.sheets for key, why in sheet.reasons.items()}
 
 
 def _add_proposals(report: Findings, format: Format) -> Format:
@@ -118,6 +133,7 @@ def _add_proposals(report: Findings, format: Format) -> Format:
     tables = {sheet.proposed_settings.get("table", sheet.table) for sheet in sheets} & {"holdings", "trades"}
     if len(tables) > 1:
         settings.pop("table", None)
+        settings.pop("tolerance", None)  # That of the holdings would apply to the trades too.
     changes: dict[str, Any] = {
         key: value for key, value in settings.items() if value is not None and not getattr(format, key)
     }
@@ -162,8 +178,11 @@ def _join_causes(report: Findings) -> str:
 class _Draft:
     """``format`` is the ``given`` one with the proposals. ``assumed`` are the stand-ins with which the run was made."""
 
-    def __init__(self, report: Findings, format: Format, given: Format, assumed: Mapping[str, str]) -> None:
+    def __init__(
+        self, report: Findings, format: Format, given: Format, assumed: Mapping[str, str], reasons: Mapping[str, str]
+    ) -> None:
         self._report, self._format, self._given, self._assumed = report, format, given, assumed
+        self._reasons = reasons
         self._missing = [*assumed, *_list_missing(report, format)]
         self._asked = [
             header
@@ -186,9 +205,9 @@ class _Draft:
             "",
             *self._draft_settings(),
             *_section("columns", self._draft_columns()),
-            *_section("defaults", [*_answers(format.defaults, given.defaults), *offered]),
+            *_section("defaults", [*self._answer(format.defaults, given.defaults, "defaults."), *offered]),
             *_section("scale", _pairs(format.scale)),
-            *_section("skip", _answers(_listed(format.skip), _listed(given.skip))),
+            *_section("skip", self._answer(_listed(format.skip), _listed(given.skip), "skip.")),
         ]
         if format.encodings:
             lines += _section("encodings", _pairs(format.encodings))
@@ -212,7 +231,9 @@ class _Draft:
         tables = {sheet.table for sheet in sheets if sheet.table}
         evident = tables.pop() if len(tables) == 1 and not any(map(_is_table_open, sheets)) else ""
         pattern = r"(?<=--)\w+|\w+(?= = | in a mapping)|\w+_\w+"
-        named = set(re.findall(pattern, _join_causes(self._report))) - {"ignore"}
+        causes = _join_causes(self._report)
+        named = set(re.findall(pattern, causes)) - {"ignore"}
+        examples = dict(re.findall(r'(\w+) = ("[^"]*")', causes))
         if any(map(self._has_open_charges, sheets)):
             named.add("charges")
         if "reference" in self._missing:
@@ -225,14 +246,14 @@ class _Draft:
             named.discard("price_per")
         for key, example, meaning in _SETTINGS:
             value = getattr(self._format, key)
-            mark = _PROPOSED * (value != getattr(self._given, key))
+            mark = self._mark(key) * (value != getattr(self._given, key))
             if key == "table":
                 value = value or evident
             elif key in ("ignore", "negative"):
                 value = list(value) or ()
             if value != getattr(unset, key):
                 yield f"{key} = {toml_value(value)}{mark}"
-            elif key in named:
+            elif key in named and (example := example or examples.get(key, "")):
                 yield f"# {key} = {example}  # {meaning}"
 
     def _has_open_charges(self, sheet: Sheet) -> bool:
@@ -255,7 +276,7 @@ class _Draft:
         if needed := [name for name in self._missing if name in _PER_ROW and not (name == "amount" and is_priced)]:
             yield f"# Which header gives the {' and the '.join(needed)}?"
         yield from _pairs(dict.fromkeys(self._asked, UNDECIDED))
-        yield from _answers(self._format.columns, self._given.columns)
+        yield from self._answer(self._format.columns, self._given.columns)
 
     def _draft_values(self, kind: str) -> Iterator[str]:
         known = self._format.values.get(kind, {})
@@ -272,7 +293,15 @@ class _Draft:
             yield "# Add a table of instruments to the import. Its column local_code gives the codes that are no ISINs."
             unknown = []
         yield from _pairs(dict.fromkeys(unknown, UNDECIDED))
-        yield from _answers(known, self._given.values.get(kind, {}))
+        yield from self._answer(known, self._given.values.get(kind, {}), "values.")
+
+    def _answer(self, table: Mapping[str, object], given: Mapping[str, object], prefix: str = "") -> Iterator[str]:
+        """Yield a section's lines, and mark those that were not given. ``prefix`` begins the keys of their reasons."""
+        for key, line in zip(table, _pairs(table), strict=True):
+            yield line + self._mark(prefix + key) * (given.get(key) != table[key])
+
+    def _mark(self, key: str) -> str:
+        return f"{_PROPOSED}: {self._reasons[key]}" if key in self._reasons else _PROPOSED
 
 
 def _is_table_open(sheet: Sheet) -> bool:
@@ -281,10 +310,6 @@ def _is_table_open(sheet: Sheet) -> bool:
 
 def _listed(skip: Mapping[str, Iterable[str]]) -> dict[str, list[str]]:
     return {header: list(values) for header, values in skip.items()}
-
-
-def _answers(table: Mapping[str, object], given: Mapping[str, object]) -> list[str]:
-    return [line + _PROPOSED * (given.get(key) != table[key]) for key, line in zip(table, _pairs(table), strict=True)]
 
 
 def _section(name: str, lines: Iterable[str]) -> list[str]:

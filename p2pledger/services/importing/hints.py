@@ -33,6 +33,12 @@ PART_OF_QUANTITY: Final = re.compile(
     r"availab|\bfree\b|pledg|block|frozen|pending|loan|\blent\b|remain|order|prev|change|verfugbar|gesperrt|%"
     r"|可用|可卖|冻结|在途|剩余|库存|委托|今日|当日"
 )
+FILLED_QUANTITY: Final = re.compile(
+    r"^(?:(?:qty|quantity|shares) )?(?:filled|executed)$|^(?:fill(?:ed)?|exec(?:uted)?) (?:qty|quantity|shares)$"
+)
+"""Matches the executed part of an order's quantity."""
+FILL_PRICE: Final = re.compile(r"^(?=.*(?:price|\bpx\b)).*(?:\bavg|average|\bfill|\bexec)")
+"""Matches the price at which an order has traded. Outside a list of orders, an average may be a position's cost."""
 PRICE: Final = re.compile(
     r"price|\bpx\b|\bnav\b|\bquote\b|\brate$|\bprix|\bcours\b|koers|\bkurs|preis|\bpris\b|prezzo|precio|preco|cotac"
     r"|\bcena|hinta|价|價|単価"
@@ -70,14 +76,14 @@ RESULT: Final = re.compile(
 """Matches running balances, results and other numbers that no payment includes."""
 RUNNING_TOTAL: Final = re.compile(r"^(?:total|running|cumulative) (?:shares|units|quantity)$")
 TRADE_DATE: Final = re.compile(
-    r"trade|trans|exec|deal|activity|\brun\b|operat|negoci|handel|affars|ausfuhr|uitvoer|成交|交易|发生|約定"
+    r"trade|trans|exec|\bfill|deal|activity|\brun\b|operat|negoci|handel|affars|ausfuhr|uitvoer|成交|交易|发生|約定"
 )
 SETTLEMENT_DATE: Final = re.compile(
     r"settle|\bsett\b|valu[et]|valeur|\bvalor|reglement|regolamento|liquida|likvid|oppgj|afwikkel|交收|交割|结算|受渡"
 )
 OTHER_DATE: Final = re.compile(
     r"report|statement|print|order|open|expir|matur|acqui|\bas of|process|post|book|bokf|buchung|record"
-    r"|^(?:date )?time$"
+    r"|\bplaced|submit|^(?:date )?time$"
 )
 REFERENCE: Final = re.compile(
     r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument|exchange|market|price"
@@ -113,6 +119,11 @@ QUOTE_CURRENCY: Final = re.compile(r"price|kurs|quot|instrument|security|asset|l
 DIRECTION: Final = re.compile(r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^l s$)")
 """Matches the header of a column that tells long positions from short ones. A tax lot's term has the same words."""
 OTHER_SECURITY: Final = re.compile(r"underlying|basiswert|\bold\b|\bnew\b|prev")
+CASH_LINE: Final = re.compile(
+    r"\bcash\b|pending activity|liquidit|liquidez|guthaben|barbestand|especes|efectivo|kontanter|likvida"
+    r"|现金|現金|預り金"
+)
+"""Matches the name of a line of money among positions."""
 
 BUY: Final = re.compile(
     r"\b(?:buy|bought|bot|purchased?|kauf|achat|koop|aankoop|köpt?|kjøpt?|købt?|osto|acquisto|compra|kupno|nákup)\b|[买買]",

@@ -76,6 +76,7 @@ class Holdings:
 
     async def _check(self, row: Row) -> None:
         market, (party, code, quantity, amounts, is_template, money_fault) = self._market, row.data
+        market.note_instrument(code)
         account, line = await market.account("party", party), market.asset("instrument", code)
         asset, doubt = line.asset, None
         if line.kind == AssetKind.MONEY and money_fault:

@@ -11,10 +11,12 @@ import re
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import replace
+from itertools import filterfalse
 from typing import Any, Final
 
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.services.importing.cells import normalise_value
+from p2pledger.services.importing.mapping import IGNORE
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.profiles import read_currency
 from p2pledger.services.importing.quantities import PENCE_MARKETS
@@ -30,14 +32,14 @@ _MIN_KNOWN_SHARE: Final = 0.8
 async def propose_from_ledger(market: Market, staging: Staging) -> None:
     """Add to the proposals of the sheets of holdings and trades."""
     unknown = staging.unknown.get("instrument", {})
-    if not (unknown or staging.clues):
+    if not (unknown or staging.clues or any("skip" in sheet.proposed_settings for sheet in staging.sheets)):
         return
     listings = _Listings(market)
     await listings.load()
     for at, sheet in enumerate(staging.sheets):
         if sheet.table in ("holdings", "trades"):
             sheet = await listings.add_settings(sheet, staging.clues[at]) if at in staging.clues else sheet
-            staging.sheets[at] = listings.add_securities(sheet, unknown)
+            staging.sheets[at] = listings.keep_securities(listings.add_securities(sheet, unknown))
 
 
 class _Listings:
@@ -81,14 +83,36 @@ class _Listings:
         values = {**values, "instrument": {**found, **values.get("instrument", {})}}
         return replace(sheet, proposed_settings={**sheet.proposed_settings, "values": values})
 
-    async def add_settings(self, sheet: Sheet, clues: Clues) -> Sheet:
+    def keep_securities(self, sheet: Sheet) -> Sheet:
+        """Do not skip a line without a quantity that names a security, as the ticker ``CASH`` may."""
+        if sheet.table != "holdings" or "skip" not in sheet.proposed_settings:
+            return sheet
+        rules = sheet.proposed_settings["skip"].items()
+        skip = {header: kept for header, names in rules if (kept := list(filterfalse(self._is_security, names)))}
+        return replace(sheet, proposed_settings={**sheet.proposed_settings, "skip": skip})
+
+    def _is_security(self, text: str) -> bool:
+        return bool(self._by_label.get(normalise_value(text).upper()))
+
+    def _choose_column(self, clues: Clues) -> str:
+        """Return the header of the securities. It replaces another column only if none of that one's codes is known."""
+        if any(self._is_security(code) or self._market.namesakes(code) for code in clues.codes):
+            return ""
         known = {
             header: assets
             for header, texts in clues.candidates.items()
-            if len(assets := set(filter(None, map(self._find, texts)))) >= _MIN_KNOWN_SHARE * len(texts)
+            if len(assets := set(filter(None, map(self._find, texts))))
+            >= (1 if clues.codes else _MIN_KNOWN_SHARE * len(texts))
         }
-        if known and all(each == next(iter(known.values())) for each in known.values()):
-            return replace(sheet, proposals={**sheet.proposals, next(iter(known)): "instrument"})
+        first = next(iter(known), "")
+        return first if all(each == known[first] for each in known.values()) else ""
+
+    async def add_settings(self, sheet: Sheet, clues: Clues) -> Sheet:
+        if header := self._choose_column(clues):
+            replaced = {each: IGNORE for each, meaning in sheet.columns.items() if meaning == "instrument"}
+            proposals = {**sheet.proposals, **replaced, header: "instrument"}
+            reasons = {**sheet.reasons, header: "the ledger knows securities by its values"}
+            return replace(sheet, proposals=proposals, reasons=reasons)
         assets = set(filter(None, found := [self._find(code) for code in clues.codes]))
         if not assets or None in found:
             return sheet

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -43,6 +44,7 @@ from p2pledger.primitives.names import (
     NameTable,
     asset_text,
     genesis_account_id,
+    is_valid_isin,
     match_known_name,
     suggest_name,
 )
@@ -57,7 +59,7 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.services.face_values import face_value_of, fetch_face_values, load_face_values
 from p2pledger.services.importing.quantities import PENCE_MARKETS, Quotation
 from p2pledger.services.importing.staging import BadCell
-from p2pledger.services.importing.vocabulary import UNITS
+from p2pledger.services.importing.vocabulary import CURRENCY_CODES, UNITS
 
 END_CUSTOMER_ROLES: Final = frozenset({Role.INVESTOR, Role.ISSUER})
 _SPONSOR_ROLES: Final = frozenset({Role.DEPOSITORY, Role.OPERATOR})
@@ -66,6 +68,7 @@ Position = tuple[bytes, bytes]
 
 _COUNTED_CLASSES: Final = ("E", "C", "R")
 """The CFI categories that are quoted in units: equities, funds and rights (ISO 10962)."""
+_LIKE_ISIN: Final = re.compile(r"[A-Z]{2}(?=.*[0-9])[A-Z0-9]{9,11}")
 _PAGE: Final = 1_000
 _MAX_SUGGESTIONS: Final = 200
 _MAX_SINGLE_DESCRIPTIONS: Final = 32
@@ -422,10 +425,28 @@ class Market:
         if len(found) > 1:
             raise BadCell(column, f"{code} is in several registers. Write {' or '.join(map(asset_text, found))}")
         if not found:
-            remedy = "Add it to a table of instruments, or run 'p2pledger asset define'"
-            hint = _or_remedy(self._suggest(code, self._by_code), remedy)
-            raise BadCell(column, f"there is no instrument {code}. {hint}")
+            raise BadCell(column, f"there is no instrument {code}. {self._advise_on_code(column, code)}")
         return self.assets[found[0]]
+
+    def note_instrument(self, code: str) -> None:
+        """Report an unknown instrument before its row's party is checked, so that a draft can ask about both."""
+        if not (self.has_asset(code) or code in self._by_local_code or code in self.bad_names):
+            self.on_unknown("instrument", code)
+
+    def _advise_on_code(self, column: str, code: str) -> str:
+        """Suggest an asset only for a typing error. A ticker or a valid ISIN may resemble any unrelated asset."""
+        remedy = "Add it to a table of instruments, or run 'p2pledger asset define'"
+        bare = code.partition("@")[0].upper()
+        if same := self._by_code.get(bare):
+            return f"Did you mean {' or '.join(map(asset_text, same))}?"
+        if is_valid_isin(bare) or bare in CURRENCY_CODES:
+            return remedy
+        if column == "instrument" and not _LIKE_ISIN.fullmatch(bare):
+            how = "give it as local_code in a table of instruments, or translate it in a mapping"
+            return f"If it is a ticker or a name, {how}. A drafted mapping does so for those that the ledger knows"
+        kind = AssetKind.SECURITY if column == "instrument" else AssetKind.MONEY
+        known = (asset_text(asset) for asset, line in self.assets.items() if line.kind == kind)
+        return _or_remedy(self._suggest(code, known), remedy)
 
     def add_business_days(self, day: int, count: int, calendar: str, asset: bytes) -> int:
         """Return the date T+``count``: by the named calendar, else by the asset's register's, else by weekdays."""
@@ -466,6 +487,11 @@ class Market:
         """Return a security's name and code, or the code of money."""
         line = self.assets.get(asset)
         return security_label(asset, line.name if line and line.kind != AssetKind.MONEY else "")
+
+    def code_label(self, code: str) -> str:
+        """Return the label of the only asset that a code may mean, or else the code."""
+        found = self.namesakes(code)
+        return self.asset_label(found[0]) if len(found) == 1 else code
 
     def amount(self, asset: bytes, units: int) -> str:
         return f"{amount_text(units, self.assets[asset].decimals)} {self.asset_label(asset)}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
@@ -51,23 +51,30 @@ def _show_legs(amounts: StatedAmounts, format: Format) -> dict[str, str]:
     return {"quantity": legs.quantity, "amount": legs.amount, **({"quantity_type": FACE} if is_face else {})}
 
 
-def preview_cells(staging: Staging, source: int, table: str, format: Format) -> tuple[str, ...]:
-    """Describe three rows as the file has them. Names that a wrong encoding could have changed come first."""
+def choose_shown_cells(staging: Staging, source: int, table: str, format: Format) -> dict[int, dict[str, str]]:
+    """Return the cells of three rows, by line. Names that a wrong encoding could have changed come first."""
     has_names = table in ("parties", "instruments")
-    lines = []
+    rows = []
     for row in staging.first_rows(source, 1_000 if has_names else 10 * _PREVIEW_ROWS):
         with suppress(BadCell):
-            lines.append(f"row {row.line}: {_describe_cells(table, cells_of(table, row, format))}")
-    return tuple((sorted(lines, key=str.isascii) if has_names else lines)[:_PREVIEW_ROWS])
+            rows.append((row.line, cells_of(table, row, format)))
+    if has_names:
+        rows.sort(key=lambda row: _describe_cells(table, row[1], str).isascii())
+    return dict(rows[:_PREVIEW_ROWS])
 
 
-def _describe_cells(table: str, cells: dict[str, str]) -> str:
+def preview_cells(table: str, rows: Mapping[int, dict[str, str]], label: Callable[[str], str] = str) -> tuple[str, ...]:
+    """Describe rows as the file has them. ``label`` names the security of a code."""
+    return tuple(f"row {line}: {_describe_cells(table, cells, label)}" for line, cells in rows.items())
+
+
+def _describe_cells(table: str, cells: dict[str, str], label: Callable[[str], str]) -> str:
     if table == "parties":
         return f"{cells['name']} is {cells['roles'].lower()} in {cells['country']}"
     if table == "instruments":
         return f"{cells['instrument']} in {cells['register']} is {cells['name']}"
     face = "a face amount of " * ("quantity_type" in cells)
-    delivery = f"{face}{Decimal(cells['quantity']):,f} {cells['instrument']}"
+    delivery = f"{face}{Decimal(cells['quantity']):,f} {label(cells['instrument'])}"
     if table == "holdings":
         return f"{cells['party']} holds {delivery}"
     payment = f"{Decimal(cells['amount']):,f} {cells['currency']}"
@@ -81,14 +88,16 @@ def _describe_trade(action: str, seller: str, delivery: str, buyer: str, payment
 
 
 def preview_bookings(staging: Staging, market: Market) -> Iterator[Sheet]:
-    """Yield the sheets. Those with checked holdings or trades describe them in the ledger's units and names."""
+    """Yield the sheets, with the ledger's names in their previews. Checked rows are shown in its units too."""
     for sheet in staging.sheets:
-        lines = []
-        if sheet.table in ("holdings", "trades"):
-            rows = staging.first_rows(staging.find_source(sheet.file, sheet.sheet), _PREVIEW_ROWS)
-            checked = (row for row in rows if isinstance(row.data, tuple))
-            lines = [f"row {row.line}: {_describe_booking(sheet.table, row, market)}" for row in checked]
-        yield replace(sheet, preview=tuple(lines)) if lines else sheet
+        if sheet.table not in ("holdings", "trades"):
+            yield sheet
+            continue
+        source = staging.find_source(sheet.file, sheet.sheet)
+        checked = (row for row in staging.first_rows(source, _PREVIEW_ROWS) if isinstance(row.data, tuple))
+        lines = tuple(f"row {row.line}: {_describe_booking(sheet.table, row, market)}" for row in checked)
+        lines = lines or preview_cells(sheet.table, staging.shown_cells.get(source, {}), market.code_label)
+        yield replace(sheet, preview=lines)
 
 
 def _describe_booking(table: str, row: Row, market: Market) -> str:

@@ -94,23 +94,30 @@ def is_blank(text: str) -> bool:
 
 
 class Sample:
-    """Some rows of a table, by column. Each property of a column is computed when it is first needed."""
+    """Some rows of a table, by column. Each property of a column is computed when it is first needed.
+
+    ``short_rows`` have too few cells to count among the ``rows``, as a note has.
+    """
 
     def __init__(self, rows: Sequence[Sequence[Cell]], format: Format) -> None:
         self.rows, self._format = rows, format
+        self.short_rows: Sequence[Sequence[Cell]] = ()
         self._kinds: dict[int, Kind] = {}
         self._numbers: dict[int, list[Decimal] | None] = {}
 
     @classmethod
     def of_body(cls, rows: Iterable[Sequence[Cell]], layout: Layout, format: Format) -> Sample:
         """Return a sample without totals, notes, repeated headers and the rows that the mapping skips."""
-        body, min_filled, rules = [], 2 if len(layout.names) < 5 else 3, SkipRules(layout, format)
+        body, short_rows = list[Sequence[Cell]](), list[Sequence[Cell]]()
+        min_filled, rules = 2 if len(layout.names) < 5 else 3, SkipRules(layout, format)
         for row in rows:
             texts = [text for cell in row if (text := text_in(cell))]
-            if len(texts) >= min_filled and not TOTAL.fullmatch(texts[0].rstrip(":：")):
+            if len(texts) > 1 and not TOTAL.fullmatch(texts[0].rstrip(":：")):
                 if list(row) != layout.names and not rules.match(row):
-                    body.append(row)
-        return cls(body, format)
+                    (body if len(texts) >= min_filled else short_rows).append(row)
+        sample = cls(body, format)
+        sample.short_rows = short_rows
+        return sample
 
     def select(self, are_kept: Iterable[object]) -> Sample:
         return Sample([row for row, is_kept in zip(self.rows, are_kept, strict=True) if is_kept], self._format)

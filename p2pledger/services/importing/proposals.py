@@ -23,11 +23,13 @@ from p2pledger.services.importing.cells import Cell, is_empty, match_value, poss
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP, UNDECIDED, Format
 from p2pledger.services.importing.profiles import Kind, Sample, find_shown_currencies, is_blank, read_isin
+from p2pledger.services.importing.report import Sheet
 from p2pledger.services.importing.roles import Roles, read_entry
 from p2pledger.services.importing.saved_tables import decimal_marks
 from p2pledger.services.importing.staging import Clues
 from p2pledger.services.importing.table import Rows
 from p2pledger.services.importing.vocabulary import CHARGE, DESCRIBES, NET, NOT_LIVE, WORDS, key_of
+from p2pledger.services.trade_amounts import price_rounding
 
 _SAMPLE_ROWS: Final = 1_000
 _MAX_WORDS: Final = 3
@@ -35,6 +37,8 @@ _MAX_WORDS: Final = 3
 _MAX_SETTLEMENT_DAYS: Final = 10
 """With day and month swapped, a trade that settles a day later would take a month."""
 _ROUNDING: Final = Decimal("0.005")
+_PRICE_DRIFTS: Final = (Decimal("0.001"), Decimal("0.005"))
+"""The tolerances that may be proposed for a position that was valued at another moment than its price."""
 _ALL_CHARGES: Final = re.compile(".*(?:total|gesamt|summe|总|合计|fees|costs|charges|gebuehren|spesen|费用|手续费).*")
 
 
@@ -59,17 +63,17 @@ class SampleCollector:
         yield from rest
 
 
-def propose(layout: Layout, sample: Sample, format: Format) -> tuple[dict[str, str], dict[str, Any], Clues | None]:
-    """Return the proposed meaning of headers, the proposed settings by their keys, and the questions for the ledger.
+def propose(sheet: Sheet, layout: Layout, sample: Sample, format: Format) -> tuple[Sheet, Clues | None]:
+    """Return a sheet with its proposals, and the questions for the ledger.
 
-    A known header is among them if its values contradict it, or if it repeats other columns.
+    A known header gets a proposal if its values contradict it, or if it repeats other columns.
     """
     if not sample.rows:
-        return {}, {}, None
+        return sheet, None
     roles = Roles(layout, sample, format)
     if roles.table not in ("trades", "holdings"):
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        return {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}, {}, None
+        return replace(sheet, proposals={layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}), None
     proposal = _Proposal(layout.names, roles, sample, format)
     meanings = proposal.judge_columns()
     settings = proposal.judge_settings(meanings)
@@ -77,7 +81,8 @@ def propose(layout: Layout, sample: Sample, format: Format) -> tuple[dict[str, s
     has_positions = not columns.keys() <= set(layout.names)  # They must not apply to another kind of table.
     if roles.table != layout.table or "table" in layout.missing or has_positions:
         settings["table"] = roles.table
-    return columns, settings, proposal.collect_clues()
+    reasons = {_label(layout, meanings, at): why for at, why in roles.reasons.items()} | proposal.reasons
+    return replace(sheet, proposals=columns, proposed_settings=settings, reasons=reasons), proposal.collect_clues()
 
 
 def _label(layout: Layout, meanings: dict[int, str], at: int) -> str:
@@ -97,6 +102,8 @@ class _Proposal:
         self._words = [hints.words_of(name) for name in layout.names]
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
         self._unknown = sorted({*unknown, *roles.released, *filter(whole.values, layout.unnamed)})
+        self.reasons: dict[str, str] = {}
+        """Explains the settings that ``judge_settings`` has proposed, as in ``Sheet``."""
 
     def judge_columns(self) -> dict[int, str]:
         roles = self._roles
@@ -114,15 +121,27 @@ class _Proposal:
     def collect_clues(self) -> Clues | None:
         layout, sample = self._layout, self._sample
         at = layout.places.get("instrument")
+        unused = [at for at, each in enumerate(layout.headings) if each.meaning in (UNDECIDED, DESCRIBES)]
         if "instrument" in layout.missing:
-            unused = (at for at, each in enumerate(layout.headings) if each.meaning in (UNDECIDED, DESCRIBES))
             return Clues(set(), {layout.label(at): sample.values(at) for at in unused if self._may_name(at)}, (), False)
         shown = self._find_possible_currencies() * ("currency" in layout.missing)
         lacks_amount = "amount" in layout.missing and "price" in layout.places and not self._find_open_numbers()
-        if at is None or not (shown or lacks_amount):
+        if at is None:
+            return None
+        rivals = {layout.label(each): sample.values(each) for each in unused if self._may_replace_codes(at, each)}
+        if not (shown or lacks_amount or rivals):
             return None
         given = self._format.values.get("instrument", {})
-        return Clues({given.get(text, text) for text in sample.values(at)}, {}, shown, lacks_amount)
+        return Clues({given.get(text, text) for text in sample.values(at)}, rivals, shown, lacks_amount)
+
+    def _may_replace_codes(self, at: int, other: int) -> bool:
+        """Return whether a column of tickers or national numbers pairs one to one with the sender's own codes."""
+        codes, others, words = self._sample.texts(at), self._sample.texts(other), self._words[other]
+        if not hints.SECURITY_CODE.search(words) or hints.OTHER_SECURITY.search(words):
+            return False
+        if self._layout.headings[at].is_mapped or any(map(read_isin, codes)) or any(map(is_blank, others)):
+            return False
+        return len(set(codes)) == len(set(others)) == len(set(zip(codes, others, strict=True)))
 
     def _may_name(self, at: int) -> bool:
         """Return whether a column could name each row's security."""
@@ -130,7 +149,9 @@ class _Proposal:
         return is_filled and self._sample.kind(at) in (Kind.TEXT, Kind.NUMBER) and not self._roles.has_fractions(at)
 
     def _find_open_numbers(self) -> list[int]:
-        numbers = (at for at in self._unknown if self._sample.kind(at) is Kind.NUMBER)
+        """Return the unknown columns that may be the amount or its price. A charge is neither."""
+        numbers = [at for at in self._unknown if self._sample.kind(at) is Kind.NUMBER]
+        numbers = [at for at in numbers if not hints.CHARGE.search(self._words[at])]
         return [at for at in numbers if not self._only_describes(at, is_confirmed=False)]
 
     def _only_describes(self, at: int, *, is_confirmed: bool) -> bool:
@@ -289,6 +310,9 @@ class _Proposal:
             )
             if "reference" in self._layout.missing and not (is_open or self._format.own_side):
                 settings["references"] = BY_CONTENT
+        elif tolerance := self._find_price_drift():
+            settings["tolerance"] = tolerance
+            self.reasons["tolerance"] = "values differ from the prices, but confirm each quantity to the nearest unit"
         settings = {key: value for key, value in settings.items() if value and not getattr(self._format, key)}
         if words := {name: found for name in ("side", "kind") if (found := self._judge_words(name))}:
             settings["values"] = words
@@ -296,9 +320,31 @@ class _Proposal:
             settings["values"] = {**words, "instrument": isins}
         if self._roles.table == "holdings" and (lines := self._find_lines_without_quantity()):
             settings["skip"] = lines
+            self.reasons |= {f"skip.{header}": "these lines have no quantity" for header in lines}
+        if unfilled := {self._layout.label(at): texts for at, texts in self._roles.unfilled.items()}:
+            settings["skip"] = unfilled
+            self.reasons |= {f"skip.{header}": "these orders have not traded" for header in unfilled}
         if "currency" in self._layout.missing and (currency := self._find_shown_currency()):
             settings["defaults"] = {"currency": currency}
         return settings
+
+    @exactly
+    def _find_price_drift(self) -> str:
+        """Return the tolerance for market values that miss their prices slightly, and by less than half a unit."""
+        places = self._layout.places
+        counts, prices, values = (self._sample.numbers(places.get(x)) for x in ("quantity", "price", "market_value"))
+        if not (counts and prices and values):
+            return ""
+        drifts, last_digit = [], 2 * _ROUNDING if self._roles.has_fractions(places["market_value"]) else 1
+        for count, price, value in zip(counts, prices, values, strict=True):
+            gap = abs(count * price - value)
+            rounding = last_digit + abs(count) * price_rounding(-int(price.as_tuple().exponent))
+            if rounding < gap < abs(value) / 2:  # A larger gap is another notation, such as pence.
+                drift = next((each for each in _PRICE_DRIFTS if gap <= each * abs(value)), None)
+                if drift is None or 2 * gap >= price:
+                    return ""
+                drifts.append(drift)
+        return f"{max(drifts):%}" if drifts else ""
 
     def _find_isins_in_names(self) -> dict[str, str]:
         """Return the ISIN of each security that is written with its name, as in ``Osier 2031 (XS9900000019)``."""
@@ -313,6 +359,9 @@ class _Proposal:
         if not places.keys() >= {"instrument", "quantity"}:
             return {}
         rows = list(zip(self._whole.texts(places["instrument"]), self._whole.texts(places["quantity"]), strict=True))
+        short = Sample(self._whole.short_rows, self._format)
+        lines = zip(short.texts(places["instrument"]), short.texts(places["quantity"]), strict=True)
+        rows += [(name, quantity) for name, quantity in lines if hints.CASH_LINE.search(hints.words_of(name))]
         counted = {code for code, quantity in rows if read_isin(code) or any(map(str.isdecimal, quantity))}
         names = sorted({code for code, _ in rows} - counted)
         return {self._layout.label(places["instrument"]): names} if names else {}

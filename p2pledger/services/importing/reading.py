@@ -22,7 +22,7 @@ from p2pledger.services.importing.cells import Cell, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import UNDECIDED, Format
-from p2pledger.services.importing.previews import cells_of, preview_cells
+from p2pledger.services.importing.previews import cells_of, choose_shown_cells, preview_cells
 from p2pledger.services.importing.profiles import Sample, find_contradictions, find_witnesses
 from p2pledger.services.importing.proposals import SampleCollector, propose
 from p2pledger.services.importing.report import Problem, Sheet
@@ -213,9 +213,9 @@ class _Reader:
         rows = [row[:_MAX_HEADER_CELLS] for _, row in lines]
         at = max(range(len(rows)), key=lambda each: _count_words(rows[each]))
         layout = Layout(rows[at], self._format)
-        proposals, settings, _ = propose(layout, Sample.of_body(rows[at + 1 :], layout, self._format), self._format)
+        sample = Sample.of_body(rows[at + 1 :], layout, self._format)
         columns = {name: UNDECIDED for name in layout.names if name and not name[0].isdecimal()}
-        self._staging.sheets.append(replace(sheet, columns=columns, proposals=proposals, proposed_settings=settings))
+        self._staging.sheets.append(propose(replace(sheet, columns=columns), layout, sample, self._format)[0])
         self._staging.problem(source, 0, "", cause)
 
     def _check_cover(self, source: int, lines: _Lines) -> None:
@@ -274,13 +274,13 @@ class _Reader:
         )
         lines = tuple(table.left_out), str(table.hidden_rows)
         summary = Sheet(sheet.file, sheet.sheet, *found, *lines, dict(table.skipped))
-        preview = preview_cells(self._staging, source, layout.table, format)
+        shown = self._staging.shown_cells[source] = choose_shown_cells(self._staging, source, layout.table, format)
+        preview = preview_cells(layout.table, shown)
         is_in_doubt = len(preview) < min(table.count, 3) or source in self._staging.order_numbers
         if self._staging.problem_count > problem_count or is_in_doubt:
-            proposals, settings, clues = propose(layout, Sample.of_body(collector.rows, layout, format), format)
+            summary, clues = propose(summary, layout, Sample.of_body(collector.rows, layout, format), format)
             if clues:
                 self._staging.clues[len(self._staging.sheets)] = clues
-            summary = replace(summary, proposals=proposals, proposed_settings=settings)
         accounts = profile.values(layout.places["party"]) if "party" in layout.places else set()
         account = accounts.pop() if len(accounts) == 1 else ""
         self._staging.sheets.append(replace(summary, preview=preview, account=account))

@@ -114,6 +114,7 @@ class Sheet:
     ``hidden_rows`` names the hidden and filtered rows that were read. ``skipped`` counts the rows that the mapping
     leaves out, by column and value. ``proposals`` has the meanings that a drafted mapping proposes, by header, and
     ``proposed_settings`` its other keys. ``preview`` describes up to three rows as they would be booked.
+    ``reasons`` explains the proposals that are not evident, by header or setting; a rule to skip is ``skip.HEADER``.
     ``account`` is the value of the column ``party``, if the first rows all have the same.
     """
 
@@ -133,6 +134,7 @@ class Sheet:
     proposed_settings: Mapping[str, Any] = field(default_factory=dict)
     preview: tuple[str, ...] = ()
     account: str = ""
+    reasons: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

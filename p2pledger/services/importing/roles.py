@@ -19,7 +19,16 @@ from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
 from p2pledger.services.importing.profiles import Kind, Sample, find_contradictions, is_blank, read_side
-from p2pledger.services.importing.vocabulary import CHARGE, CURRENCY_CODES, DESCRIBES, NET, WORDS, key_of
+from p2pledger.services.importing.vocabulary import (
+    CHARGE,
+    CLASSIFIER,
+    CURRENCY_CODES,
+    DESCRIBES,
+    EXECUTED,
+    NET,
+    WORDS,
+    key_of,
+)
 
 _MIN_FITTING_SHARE: Final = 0.8
 _SLACK: Final = Decimal("0.05")
@@ -46,6 +55,7 @@ class Roles:
     ``released`` are the columns that cannot have the meaning of their header. ``sample`` has only the rows of trades.
     ``side`` is the column that speaks of buying and selling, even if the mapping says that the table lists holdings.
     ``is_unconverted``: each trade's amount is quantity times price, with or without its charges, at no rate.
+    ``unfilled`` has the quantities of the orders that have not traded, by their column. ``reasons`` explains proposals.
     """
 
     def __init__(self, layout: Layout, sample: Sample, format: Format) -> None:
@@ -55,6 +65,8 @@ class Roles:
         self._meanings = [each.meaning for each in self._layout.headings]
         self.proposed: dict[int, str] = {}
         self.released: set[int] = set()
+        self.unfilled: dict[int, list[str]] = {}
+        self.reasons: dict[int, str] = {}
         self.is_unconverted = False
         self.side = side = self._find_side()
         self.table = format.table or self._choose_table(layout, side)
@@ -114,6 +126,7 @@ class Roles:
         return bool(read_entry(entry, self._format) or (is_hinted and hints.REINVESTMENT.search(entry)))
 
     def _propose_for_trades(self, side: int | None) -> None:
+        self._propose_fills()
         if side is not None:
             self._release(at for at in self._having("kind") if not self._has_words(at, "kind"))
             self._assign("side", side)
@@ -152,6 +165,45 @@ class Roles:
         """Return whether a holding's value needs the table's exchange rate. It then cannot check the quantity."""
         has_rates = any(each not in (0, 1) for at in self._rates() for each in self.sample.numbers(at) or ())
         return has_rates and self._fits(quantity, price, value) and not self._is_unconverted(quantity, price, value)
+
+    def _propose_fills(self) -> None:
+        """Read a list of orders by its fills, if exactly the orders with the status ``Filled`` have one.
+
+        The status is left out, because ``Cancelled`` would void the filled part of an order in a later file. In a
+        left-out status, that word refuses its row.
+        """
+        sample, words = self.sample, self._words
+        status = self._single([at for at in self._having("status") if not self._layout.headings[at].is_mapped])
+        numbers = [*self._having("quantity", "price"), *self._free(Kind.NUMBER)]
+        filled = self._single(self._hinted(hints.FILLED_QUANTITY, numbers))
+        fills = sample.numbers(filled)
+        if status is None or filled is None or not fills or not CLASSIFIER.search(self._layout.names[status]):
+            return
+        others = [at for at in self._hinted(hints.QUANTITY, numbers) if at != filled]
+        others = [
+            at for at in others if not (hints.PRICE.search(words[at]) or hints.PART_OF_QUANTITY.search(words[at]))
+        ]
+        if any(self._layout.headings[at].is_mapped for at in (*self._having("quantity"), *others)):
+            return
+        are_filled = [key_of(text) in EXECUTED for text in sample.texts(status)]
+        if are_filled != list(map(bool, fills)) or not any(are_filled):
+            return
+        traded = sample.select(are_filled)
+        if self._single([filled, *others], traded) is None:  # A full fill is the whole order.
+            return
+        self.sample = traded
+        self._assign("quantity", filled)
+        self.reasons[filled] = "it is the whole order where the status says filled, and nothing elsewhere"
+        self.reasons[status] = "the filled quantity shows what has traded; a cancelled order with a fill is refused"
+        for at in (status, *others):
+            self._meanings[at] = self.proposed[at] = IGNORE
+            self.released.discard(at)
+        if unfilled := sorted(set(sample.select(not each for each in fills).texts(filled))):
+            self.unfilled[filled] = unfilled
+        price = self._single(self._hinted(hints.FILL_PRICE, numbers), traded)
+        if price is not None and list(map(bool, sample.numbers(price) or ())) == are_filled:
+            self._assign("price", price)
+            self.reasons[price] = "exactly the filled orders have it, and another price may be the limit"
 
     def _propose_instrument(self) -> None:
         known, isins = self._having("instrument"), self._free(Kind.ISIN)
@@ -219,6 +271,7 @@ class Roles:
         prices = [at for at in self._hinted(hints.PRICE, numbers) if not hints.RATE.search(self._words[at])]
         counts = [at for at in self._hinted(hints.QUANTITY, numbers) if at not in prices]
         counts = [at for at in counts if not hints.PART_OF_QUANTITY.search(self._words[at])]
+        counts = self._hinted(hints.FILLED_QUANTITY, numbers) * bool(counts) + counts
         other_price = hints.COST if self.table == "holdings" else hints.ORDER_PRICE
         prices = [at for at in prices if not other_price.search(self._words[at])]
         counts, prices = self._having("quantity") or counts, self._having("price") or prices
@@ -387,9 +440,10 @@ class Roles:
     def _has_words(self, at: int, name: str) -> bool:
         return any(key_of(text) in WORDS[name] for text in self.sample.values(at))
 
-    def _single(self, columns: Sequence[int]) -> int | None:
+    def _single(self, columns: Sequence[int], sample: Sample | None = None) -> int | None:
         """Return the first of several columns that have the same values; None if they differ."""
-        values = [self.sample.numbers(at) or self.sample.texts(at) for at in columns]
+        sample = sample or self.sample
+        values = [sample.numbers(at) or sample.texts(at) for at in columns]
         return columns[0] if values and all(each == values[0] for each in values) else None
 
     def _release(self, columns: Iterable[int]) -> None:

@@ -84,7 +84,7 @@ class Row(NamedTuple):
 class Clues(NamedTuple):
     """The open questions of a table that the ledger's instruments may answer (``listings.py``).
 
-    ``codes`` name its securities. If no column does, ``candidates`` has the texts of those that might, by header.
+    ``codes`` name its securities. ``candidates`` has the texts of the other columns that might, by header.
     ``possible_currencies`` are those of the amounts' sign, if the table lacks a currency. ``lacks_amount``: only its
     prices give the payments.
     """
@@ -111,6 +111,8 @@ class Staging:
         self.unknown: dict[str, dict[str, None]] = {}
         self.clues: dict[int, Clues] = {}
         """The open questions of ``sheets``, by position."""
+        self.shown_cells: dict[int, dict[int, dict[str, str]]] = {}
+        """The cells of the rows that a preview shows, by source and line."""
         self.order_numbers: dict[int, str] = {}
         """The sources whose references are the numbers of orders, each with that column's header."""
 

@@ -81,6 +81,7 @@ class Trades:
         if isinstance(row.data, tuple):  # ``_replace`` has added it.
             return
         written, trade_day, (action, replaces, _, party) = row.data[0], _parse_day(row.data[1]), row.data[10:14]
+        self._market.note_instrument(row.data[5])
         if not written:
             if row.data[15]:
                 raise BadCell("common_reference", "a row without its own reference cannot carry it. Ignore this column")
@@ -362,10 +363,9 @@ class Trades:
         if day < today and calendar.is_business_day(day):
             if market.now_ms > expiry_ms(calendar, day):
                 cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
-                raise BadCell(
-                    "settlement_date",
-                    f"{cause}. Include older trades in the opening holdings, or set settle_from in a mapping",
-                )
+                first = day_text(calendar.open_day_from(today, market.now_ms))
+                how = f'To deliver and pay them now, set settle_from = "{first}" in a mapping'
+                raise BadCell("settlement_date", f"{cause}. Include older trades in the opening holdings. {how}")
             day = calendar.business_day_from(today)
         try:
             settlement_day(calendar, day, market.now_ms, market.rules_version)

@@ -306,7 +306,7 @@ UNFILLED: Final = _words(unfilled="new, live, active, open, pending, neu, aktiv,
 EXECUTED: Final = _words(order="filled, 已成", order_or_trade="executed, done, ausgeführt, 成交, 已成交")
 """Maps the status of an execution to the kind of row that can have it."""
 NOT_LIVE: Final = re.compile(
-    r"cancel|void(?:ed)?\b|storn|revers(?:al|ed)\b|rejected|已?(?:撤销|作废|冲正)|废单", re.IGNORECASE
+    r"cancel|void(?:ed)?\b|storn|revers(?:al|ed)\b|busted\b|rejected|已?(?:撤销|作废|冲正)|废单", re.IGNORECASE
 )
 """Matches the beginning of a remark which says that its row is no live trade."""
 CANCELLATIONS: Final = re.compile(r"\bcancel|\bvoid(?:ed)?\b|\bstorn|已?(?:撤销|作废|冲正)", re.IGNORECASE)

@@ -1,5 +1,8 @@
 """A draft takes from the ledger's instruments what they establish, and no more."""
 
+import re
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.services.importing import Format, compare_positions_sync, import_market_sync, market
@@ -13,7 +16,8 @@ INSTRUMENTS = f"""instrument,register,name,currency,ticker,cfi
 USD,ICBC,Dollar,,,
 {BOND},CSDC,Osier 2031,USD,OS31,DBFTFB
 {SHARE},CSDC,Sallow Rail,USD,SLW,ESVUFR
-{FOREIGN},CSDC,Quince Foods,CAD,QNC,ESVUFR"""
+{FOREIGN},CSDC,Quince Foods,CAD,QNC,ESVUFR
+XS9900000043,CSDC,Medlar Bank,USD,CASH,ESVUFR"""
 
 
 @pytest.fixture(scope="module")
@@ -67,3 +71,64 @@ def test_names_show_the_column_of_securities(tmp_path, directory):
     assert questions(text) == [], text
     stated = {each.asset: each.in_file for each in comparison.breaks if each.in_file}
     assert stated == {f"{SHARE}@CSDC": 300, f"{FOREIGN}@CSDC": 20}
+
+
+def compare(folder, directory, text):
+    (path := folder / "t.csv").write_text(text)
+    format = Format(defaults={"party": "broker-1"})
+    return try_draft(lambda each: compare_positions_sync(path, directory, format=each), format)
+
+
+def test_an_open_charge_does_not_hide_the_notation_of_the_price(tmp_path, directory):
+    text = draft(tmp_path, directory, "Symbol,Qty,Price,Ccy,Brokerage,Venue Levy", "SLW,10,99.50,USD,3.00,0.40")
+    assert [line.partition(" = ")[0] for line in questions(text)] == ["# charges", '"Venue Levy"']
+
+
+@pytest.mark.parametrize(
+    ("rows", "is_replaced"),
+    [("7K1,SLW,3\n7K2,QNC,4", True), ("7K1,SLW,3\n7K2,SLW,4", False), ("OS31,SLW,3\n7K2,QNC,4", False)],
+)
+def test_tickers_replace_the_senders_own_codes_if_they_pair_with_them(tmp_path, directory, rows, is_replaced):
+    text, _ = compare(tmp_path, directory, "Security #,Symbol,Qty,Day Gain\n" + rows.replace("\n", ",1.5\n") + ",1.5")
+    assert ('"Symbol" = "instrument"' in text, questions(text) == []) == (is_replaced, is_replaced), text
+
+
+def test_a_security_named_like_cash_is_not_skipped(tmp_path, directory):
+    text, comparison = compare(tmp_path, directory, "Symbol,Qty,Price,Day Gain,Value\nSLW,3,5,1.5,15\nCASH,,,,67.80")
+    assert "CASH" not in text
+    assert [(each.row, each.column) for each in comparison.problems] == [(3, "quantity")]
+
+
+def test_rows_have_their_securities_names_although_their_accounts_are_open(tmp_path, directory):
+    text, _ = compare(tmp_path, directory, "Account,Symbol,Qty\nA-1,SLW,3\nA-2,QNC,4")
+    assert questions(text) == ['"A-1" = "?"', '"A-2" = "?"']
+    assert f"row 2: A-1 holds 3 Sallow Rail ({SHARE}@CSDC)" in text
+
+
+def test_old_trades_are_refused_until_the_offered_date_is_set(tmp_path, directory):
+    (path := tmp_path / "t.csv").write_text(f"Ref,Date,B/S,ISIN,Qty,Amount,Ccy\n1,2020-03-02,Buy,{SHARE},10,50,USD")
+
+    def run(format):
+        return import_market_sync(path, directory, dry_run=True, format=format)
+
+    text, report = try_draft(run, format := Format(defaults=FIRMS))
+    assert [each.column for each in report.problems] == ["settlement_date"]
+    assert f"broker-2 sells 10 Sallow Rail ({SHARE}@CSDC) to broker-1" in text
+    [question] = questions(text)
+    assert run(replace(format, settle_from=re.match('# settle_from = "(.+?)"', question)[1])).is_valid
+
+
+@pytest.mark.parametrize(
+    ("code", "advice"),
+    [
+        ("USO", "If it is a ticker or a name"),
+        ("XS9900000050", "Add it to a table of instruments"),
+        ("XS990000027", f"Did you mean {SHARE}@CSDC?"),
+        (f"{SHARE}@CCDC", f"Did you mean {SHARE}@CSDC?"),
+    ],
+)
+def test_an_instrument_is_suggested_only_for_a_typing_error(tmp_path, directory, code, advice):
+    (path := tmp_path / "t.csv").write_text(f"party,instrument,quantity\nbroker-1,{code},3")
+    [problem] = import_market_sync(path, directory, dry_run=True).problems
+    assert advice in problem.cause
+    assert ("Did you mean" in problem.cause) == ("Did you mean" in advice)

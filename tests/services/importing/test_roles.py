@@ -1,5 +1,6 @@
 """A draft finds the table and its columns from their values, and asks where two readings fit."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -229,3 +230,55 @@ def test_the_reference_is_the_contract_notes_number_and_not_its_documents(tmp_pa
     header = "Qty,Net Amount,Contract document ID,Contract row ID,Avräkningsnota"
     _, [(_, cells)] = draft(tmp_path, orders(header, "10,502.50,f41,r7,880021"))
     assert cells["reference"] == "880021"
+
+
+def order_list(*rows):
+    header = "Side,ISIN,Ccy,Placed Time,Filled Time,Status,Filled,Total Qty,Price,Avg Price"
+    return "\n".join([header, *(f"Buy,{BOND},EUR,2026-03-13 15:00,{row}" for row in rows)])
+
+
+FILLED, UNFILLED = "2026-03-16 09:30,Filled,10,10,51.00,50.25", ",Cancelled,0,20,49.00,"
+
+
+def test_a_list_of_orders_is_read_by_its_fills(tmp_path):
+    text, _ = draft(tmp_path, order_list(FILLED, UNFILLED))
+    assert [line.partition(" = ")[0] for line in questions(text)] == ["# price_type"]
+    assert '"Filled" = ["0"]  # proposed: these orders have not traded' in text
+    format = replace(Format.load(tmp_path / "t.toml"), price_type="unit")
+    assert terms(read_rows(tmp_path / "t.csv", format)) == [f"2026-03-16 Ann {BOND} 10 502.5 EUR"]
+    for status in ("Cancelled", "Busted"):
+        (later := tmp_path / "later.csv").write_text(order_list(f"2026-03-17 09:30,{status},5,20,49.00,48.90"))
+        assert [each.column for each in read_rows(later, format) if isinstance(each, Problem)] == ["Status"]
+
+
+@pytest.mark.parametrize("other", ["Cancelled,5,20,49.00,48.90", "Filled,5,20,49.00,48.90", "Filled,0,20,49.00,"])
+def test_a_fill_that_contradicts_its_status_is_a_question(tmp_path, other):
+    text, _ = draft(tmp_path, order_list(FILLED, f"2026-03-16 10:00,{other}"))
+    assert {'"Filled" = "?"', '"Total Qty" = "?"'} <= set(questions(text))
+
+
+def positions(folder, *rows):
+    return draft(folder, "\n".join(["Symbol,Day Gain,Qty,Last Price,Market Value", *rows]), defaults={"party": "Ann"})
+
+
+@pytest.mark.parametrize(("name", "is_skipped"), [("Cash & Sweep", True), ("SLW", False)])
+def test_a_line_with_only_a_value_is_skipped_if_it_names_cash(tmp_path, name, is_skipped):
+    text, rows = positions(tmp_path, "OS31,1.50,300,10.00,3000.00", f"{name},,,,67.80")
+    assert (f'"Symbol" = ["{name}"]' in text) == is_skipped
+    assert any(isinstance(row, Problem) for row in rows) != is_skipped
+
+
+@pytest.mark.parametrize(
+    ("cells", "tolerance"),
+    [
+        ("5,340.40,1702.00", ""),
+        ("5,340.40,1702.80", "0.1%"),
+        ("5,340.40,1695.50", "0.5%"),
+        ("5,340.40,1720.50", ""),
+        ("5000,340.40,1702340.40", ""),
+        ("5,340.40,17.02", ""),
+    ],
+)
+def test_a_tolerance_is_proposed_only_if_the_value_still_confirms_the_units(tmp_path, cells, tolerance):
+    positions(tmp_path, f"SLW,1.50,{cells}")
+    assert Format.load(tmp_path / "t.toml").tolerance == tolerance
