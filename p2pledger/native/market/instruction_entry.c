@@ -336,16 +336,19 @@ static int may_have_agent(const struct p2l_state *state, const struct p2l_trade_
     return 0;
 }
 
-/* Whether one of two classes may list a trade under the second key of sought_terms in trade_keys.py. */
+/* Whether one of two classes may list a trade under the second key of sought_terms in trade_keys.py, or for at_any_cash
+ * in earlier_prices.py. A side that names a venue reads the latter only if it has a paying agent. */
 static int may_equal_earlier_trade(const struct p2l_state *state, const struct p2l_trade_key *key, const struct p2l_instruction *row,
                                    const struct p2l_leg *legs, const uint64_t *kinds, int count, int class, int other_class)
 {
     const uint8_t *venue = row->origin == ORIGIN_VENUE ? row->by : row->venue_size > 0 ? row->venue : nullptr;
     struct p2l_leg inferred[P2L_LEGS_MAX];
     struct p2l_terms_key terms;
-    if (count_charges(legs, count) == 0 && (count == 1 || p2l_is_plain_exchange(legs, count)))
+    const uint64_t upgrade_day = p2l_price_upgrade_day(state);
+    const int has_earlier_date = row->trade_day < upgrade_day && !(is_side(row) && row->venue_size > 0);
+    if (!has_earlier_date && count_charges(legs, count) == 0 && (count == 1 || p2l_is_plain_exchange(legs, count)))
         return 0;
-    if (p2l_price_height(state) <= 1)
+    if (upgrade_day == 0 && p2l_price_height(state) <= 1)
         return 0;
     for (int i = 0; i < count; i++) {
         inferred[i] = legs[i];
@@ -353,8 +356,8 @@ static int may_equal_earlier_trade(const struct p2l_state *state, const struct p
     }
     if (!p2l_charges_infer(state, inferred, kinds, count, venue) || !p2l_terms_key_make(&terms, key, state, row, inferred, count))
         return 1;
-    if (is_side(row) && !row->is_otc && may_have_agent(state, key, legs, count))
-        terms.tolerance = UINT64_MAX; /* _trade_with_inferred_price in decision.py */
+    if (has_earlier_date || may_have_agent(state, key, legs, count))
+        terms.tolerance = UINT64_MAX;
     return p2l_terms_key_may_reach(&terms, state, class) || (other_class != class && p2l_terms_key_may_reach(&terms, state, other_class));
 }
 

@@ -7,6 +7,7 @@
 
 static const char TAG[] = "p2pl.mt1";
 static const uint8_t UPGRADE_KEY[81] = {MATCHING_UPGRADE};
+static const uint8_t PRICE_UPGRADE_KEY[81] = {MATCHING_UPGRADE, GATE_DEFINED_PRICE};
 
 /* Where the parts of a row's key begin. */
 enum { AT_DAY = 1, AT_SUBJECT = 5, AT_REFERENCE = 21, AT_UNBOOKED = 37, AT_ID = 38 };
@@ -284,6 +285,15 @@ uint64_t p2l_price_height(const struct p2l_state *state)
     struct upgrade upgrade;
     const int has_row = p2l_state_width(state, SHARED) == sizeof UPGRADE_KEY && p2l_state_get(state, SHARED, UPGRADE_KEY, &found);
     return has_row && read_upgrade(found, &upgrade) ? upgrade.price_height : 0;
+}
+
+uint64_t p2l_price_upgrade_day(const struct p2l_state *state)
+{
+    struct p2l_span found;
+    struct upgrade upgrade;
+    if (p2l_state_width(state, SHARED) != sizeof PRICE_UPGRADE_KEY || !p2l_state_get(state, SHARED, PRICE_UPGRADE_KEY, &found))
+        return 0;
+    return read_upgrade(found, &upgrade) ? upgrade.day : UINT64_MAX;
 }
 
 int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row)

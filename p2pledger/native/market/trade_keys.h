@@ -62,6 +62,8 @@ int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instructi
 /* price_height and has_defined_price in settlement/rows.py. */
 uint64_t p2l_price_height(const struct p2l_state *state);
 int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row);
+/* The day of the row under PRICE_UPGRADE_KEY in settlement/rows.py; 0 if there is none. */
+uint64_t p2l_price_upgrade_day(const struct p2l_state *state);
 
 /* Whether the index of references may list an instruction under this subject. */
 int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32]);

@@ -378,6 +378,9 @@ class MatchingUpgrade(PartRow):
 
     Instructions from before ``height`` lack trade keys until a pass has listed them (``rekeying.py``). Meanwhile they
     are sought for trade dates before ``day``.
+
+    An upgrade to rules version 10 writes a second row, under ``PRICE_UPGRADE_KEY``. It has only a ``day``: trade dates
+    before it may have trades whose listed cash includes fees (``earlier_prices.py``).
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -390,6 +393,9 @@ class MatchingUpgrade(PartRow):
     """The height from which instructions are also listed by their terms; 0 before rules version 9."""
     price_height: Annotated[int, since(10)] = 0
     """The height from which instructions are labelled by the defined price; 0 before rules version 10."""
+
+
+PRICE_UPGRADE_KEY: Final = MatchingUpgrade.key(bytes((10,)))
 
 
 # Reading and writing --------------------------------------------------------------------------------------------------

@@ -1,28 +1,34 @@
 """Business from rules version 9 completes under the defined price (docs/operating/upgrading.md)."""
 
 from copy import copy
+from itertools import product
 
 import pytest
 
 from p2pledger.market.conditions.parties import Rekeying
-from p2pledger.market.features.settlement.matching import rekeying
+from p2pledger.market.features.settlement.matching import long_search, rekeying
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold
 from tests.market.closing import close
-from tests.market.days.market import ACCOUNTS
+from tests.market.days.market import ACCOUNTS, UNITS
 from tests.market.features.settlement.priced import (
     SSE,
     charge_numbers,
     corrected,
     founded,
+    holdings,
+    judged,
     report,
     send,
     settled,
     side,
     status,
 )
-from tests.market.trading import state
+from tests.market.market_world import SHARE
+from tests.market.trading import TODAY, at, state
 
 SALE = "a>b 7 shares, b>a 700"
 CROSS = "a/1>a/2 7 shares, a/2>a/1 700"
@@ -225,3 +231,118 @@ def test_a_trade_that_is_cancelled_before_the_pass_leaves_no_listing(monkeypatch
     upgrade(world)
     world.do([Cancel(made.id, ACCOUNTS[name]) for name in ("a", "b", "c", "sse")], "a", "b", "c", "sse")
     assert not any(world.books.rows(KeyedInstruction))
+
+
+# A trade of version 9 that is stated again after the upgrade
+
+PRICES = {"seller": "b>a 700", "agent": "b>agent 700"}
+FEES = {
+    "no fee": "",
+    "buyer's tax": "b>tax 3",
+    "buyer's fee": "b>sse 3",
+    "seller's tax": "a>tax 3",
+    "third firm's fee": "c>sse 3",
+    "third firm's rebate": "c>a 3",
+}
+FORMS = ("pair", "report")
+STAGES = ("open", "before the pass", "settled", "retired")
+
+
+def stated_as(form, price, fee, *, is_marked=False, is_closed=False):
+    """Return a report, or two sides with neither a place nor a reference. A closed network hides others' fees."""
+
+    def legs(sender):
+        is_known = fee and (sender == "sse" or not is_closed or sender in fee.split()[0].split(">"))
+        payments = [price + " price" * is_marked, *[fee + " charge" * is_marked] * bool(is_known)]
+        return ", ".join(["a>b 7 shares", *payments])
+
+    return [report(legs("sse"))] if form == "report" else [side("a", "b", legs("a")), side("b", "a", legs("b"))]
+
+
+def with_earlier_trade(form, price, fee, stage="open", is_closed=False):
+    world = founded(9)
+    if is_closed:
+        close(world)
+    world.set_parameters(retention_days=1)
+    send(world, *(made := stated_as(form, price, fee)))
+    if form == "pair" and fee.startswith("c>"):
+        world.do(Affirm(made[0].id, ACCOUNTS["c"], made[0].digest), "c")
+    world.pass_days({"settled": 0.5, "retired": 3}.get(stage, 0))
+    assert (world.books.row(InstructionRow, made[0].id) is None) == (stage == "retired")
+    return world
+
+
+def bought_after(world, repeat):
+    """Send a repeat, and return the shares that the buyer has got by the next day. Nobody answers a doubt."""
+    for operation in repeat:
+        is_overdue = operation.by == SSE and world.now_ms > at(TODAY + 1)
+        assert judged(world, operation)[0] in (["bad_value_date"] if is_overdue else ["ok", "identifier_used"])
+    world.pass_days(1)
+    return holdings(world)["b", SHARE] - UNITS
+
+
+@pytest.mark.quick_cases(
+    "pair-agent-buyer's tax-open-open",
+    "report-seller-third firm's fee-open-closed",
+    "report-seller-third firm's fee-retired-closed",
+    "pair-seller-third firm's fee-before the pass-open",
+)
+@pytest.mark.parametrize(
+    ("form", "payee", "fee", "stage", "network"), list(product(FORMS, PRICES, FEES, STAGES, ("open", "closed")))
+)
+def test_no_repeat_of_an_earlier_trade_moves_the_securities_again(form, payee, fee, stage, network, monkeypatch):
+    price, fee, is_closed = PRICES[payee], FEES[fee], network == "closed"
+    world = with_earlier_trade(form, price, fee, stage, is_closed)
+    # Version 9 does not compare reports with each other, so it would settle even an equal one twice.
+    repeated_as = FORMS if form == "pair" else ["pair"]
+    if stage == "before the pass":
+        monkeypatch.setattr(rekeying, "_next_page", lambda books, account, after: [])
+    upgrade(world)
+    bought = {
+        (again, known): bought_after(copy(world), stated_as(again, price, known, is_marked=True, is_closed=is_closed))
+        for again, known in product(repeated_as, sorted({fee, ""}))
+    }
+    assert bought == dict.fromkeys(bought, 7)
+
+
+@pytest.mark.parametrize(("answer", "bought"), [("repeat", 7), ("separate", 14)])
+def test_the_firms_decide_about_a_report_that_lacks_a_fee_of_their_earlier_pair(answer, bought):
+    world = with_earlier_trade("pair", PRICES["agent"], "b>tax 3")
+    upgrade(world)
+    send(world, made := report("a>b 7 shares, b>agent 700 price"))
+    if answer == "repeat":
+        world.do([Cancel(made.id, ACCOUNTS[name]) for name in "ab"], "a", "b")
+    else:
+        world.do(Affirm(made.id, ACCOUNTS["b"], made.digest, separate=True), "b")
+    moved = settled(world)
+    assert (moved["b shares"], moved["agent"], moved["tax"]) == (bought, 100 * bought, 3)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+@pytest.mark.parametrize("payee", PRICES)
+def test_a_side_that_names_its_venue_links_to_an_earlier_report_whose_fee_it_does_not_know(payee, is_closed):
+    world = with_earlier_trade("report", PRICES[payee], "c>sse 3", is_closed=is_closed)
+    upgrade(world)
+    send(world, other := side("b", "a", f"a>b 7 shares, {PRICES[payee]}1 price", venue=SSE))
+    send(world, sold := side("a", "b", f"a>b 7 shares, {PRICES[payee]} price, a>tax 9 charge", venue=SSE))
+    assert (status(world, other), status(world, sold), settled(world)["tax"]) == ("waiting", "linked", 9)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_an_earlier_trade_with_another_clear_price_causes_no_doubt(form, monkeypatch):
+    world = with_earlier_trade(form, PRICES["seller"], "c>sse 3")
+    monkeypatch.setattr(rekeying, "_next_page", lambda books, account, after: [])
+    upgrade(world)
+    assert bought_after(world, stated_as("pair" if form == "report" else "report", "b>a 699", "")) == 14
+
+
+@pytest.mark.parametrize(("days", "expected"), [(1, "conflicting"), (2, "waiting")])
+def test_a_search_that_is_cut_short_causes_a_doubt_only_for_earlier_trade_dates(days, expected, monkeypatch):
+    world = with_earlier_trade("report", PRICES["seller"], "")
+    dates = {"trade_day": TODAY + days, "settle_day": TODAY + days}
+    upgrade(world)
+    world.pass_days(days)
+    monkeypatch.setattr(long_search, "MAX_SEARCHED", 1)
+    send(world, *(replace(report(f"a>b 7 shares, b>a {cash}", f"U{cash}"), **dates) for cash in (600, 601)))
+    send(world, sold := replace(side("a", "b", SALE), **dates))
+    assert status(world, sold) == expected

@@ -20,13 +20,14 @@ An instruction is compared with the trades that exist, whichever came first. The
 
 A side finds only the trades on which its firm has no booking. A report finds no trade or side of another venue, and
 ``repeated_reports.py`` compares it with its own venue's. ``placing.py`` and ``venue_reports.py`` act on the answer.
+A trade from before rules version 10 also counts as equal if its listed cash may include fees (``earlier_prices.py``).
 
 The core decides only that an instruction is new (``native/market/instruction_entry.c``): keep both in sync.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum, auto
 from itertools import chain, islice, product
 from operator import itemgetter
@@ -34,7 +35,12 @@ from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.legs.labels import foreign_legs, has_agents_price, has_unclear_price
+from p2pledger.market.features.settlement.legs.labels import (
+    comparison_legs,
+    foreign_legs,
+    has_agents_price,
+    has_unclear_price,
+)
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.long_search import LongSearch
@@ -45,7 +51,6 @@ from p2pledger.market.features.settlement.rows import (
     TradeId,
     accounts_in,
     legs_of,
-    price_height,
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade.parts import is_live
@@ -72,6 +77,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     with_equal_terms,
     within_reach,
 )
+from p2pledger.market.features.settlement.upgrades.earlier_prices import at_any_cash, may_have_same_price
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.readers import is_closed, may_be_closed
@@ -79,7 +85,6 @@ from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.instructions import Origin
 
@@ -156,17 +161,25 @@ def _find_venues_trade(books: Books, block: BlockContext, side: TradeRecord, key
     else:
         scans = (scan_unbooked(books, terms, bit) for terms in sought_terms(books, key, side.row, side.legs))
         search = LongSearch(block, chain.from_iterable(scans))
+    has_agent = not only and has_agents_price(books, side.legs)
+    earlier = LongSearch(block, at_any_cash(books, key, side, bit, BOTH_FIRMS) if has_agent else ())
     own = trading_accounts(books, key, side.legs, bit)
 
-    def may_have_own_accounts(candidate: tuple[bytes, KeyedInstruction]) -> bool:
-        identifier, listing = candidate
-        legs = listing.legs or legs_of(books, identifier)  # A retired trade has none.
-        return not legs or (own.issubset(accounts_in(legs)) and not _hides_price(books, block, side, identifier))
+    def candidates() -> Iterator[tuple[bytes, KeyedInstruction]]:
+        for identifier, listing in search:
+            legs = listing.legs or legs_of(books, identifier)  # A retired trade has none.
+            if not legs or (own.issubset(accounts_in(legs)) and not _hides_price(books, block, side, identifier)):
+                yield identifier, listing
+        for identifier, listing in earlier:
+            row = books.row(InstructionRow, identifier)
+            if row and has_unclear_price(books, row, listing.legs or legs_of(books, identifier)):
+                yield identifier, listing
 
-    decision = _compare_with_trades(books, block, side, key, filter(may_have_own_accounts, search), is_exact=True)
-    if decision.link or (decision.answer is Answer.REPEAT and not search.unread):
+    decision = _compare_with_trades(books, block, side, key, candidates(), is_exact=True)
+    is_cut_short = bool(search.unread or earlier.unread)
+    if decision.link or (decision.answer is Answer.REPEAT and not is_cut_short):
         return decision
-    return Decision(Answer.NEW, is_cut_short=bool(search.unread))  # A trade that differs is simply another one.
+    return Decision(Answer.NEW, is_cut_short=is_cut_short)  # A trade that differs is simply another one.
 
 
 def _listing_if_unbooked(books: Books, key: TradeKey, trade: bytes, bit: int) -> Listings:
@@ -195,25 +208,16 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
                 continue
             if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
                 return TradeId(identifier)
-    return _NO_TRADE if side.row.otc else _trade_with_inferred_price(books, block, side, key)
+    earlier = _earlier_trades(books, block, side, key, *classes)
+    doubted = (trade for trade in earlier.found if not side.row.otc or _has_no_venue(books, trade))
+    return TradeId(next(doubted, earlier.unread))
 
 
-def _trade_with_inferred_price(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
-    """Return an earlier trade that a side with a paying agent may repeat, whatever its cash; empty if there is none.
-
-    Beside an agent's price, rules version 9 counted further fees as price. The side need not know them, so it cannot
-    find that trade by its figures. The answer reveals no price. If the search is cut short, the side is in doubt too.
-    """
-    if price_height(books) <= 1 or not has_agents_price(books, side.legs):
-        return _NO_TRADE
-    any_cash = terms_key(books, key, side.row, side.legs)._replace(tolerance=U64_MAX)
-    for class_ in key.bit_of(books, side.sender), BOTH_FIRMS:
-        for count, (identifier, _) in enumerate(with_equal_terms(books, any_cash, class_, limit=MAX_CANDIDATES + 1)):
-            block.effort.note(SlowPath.LISTED_TRADE)
-            trade = load_trade(books, identifier)
-            if count == MAX_CANDIDATES or (trade and has_unclear_price(books, trade.row, trade.legs)):
-                return TradeId(identifier)
-    return _NO_TRADE
+def _earlier_trades(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey, *classes: int) -> Candidates:
+    """Return the trades from before rules version 10 that an instruction may repeat, whatever their listed cash."""
+    search = LongSearch(block, at_any_cash(books, key, record, *classes))
+    found = [trade for trade, listing in search if may_have_same_price(books, block, key, record, trade, listing)]
+    return Candidates(found, search.unread)
 
 
 def _hides_price(books: Books, block: BlockContext, side: TradeRecord, trade: bytes) -> bool:
@@ -227,7 +231,7 @@ def _hides_price(books: Books, block: BlockContext, side: TradeRecord, trade: by
     if row is None or row.leg_count <= 2:
         return False
     add_search_work(block, row.leg_count * SEARCH_STEP_WORK)
-    legs = legs_of(books, trade)
+    legs = comparison_legs(books, row, legs_of(books, trade))
     return any(not legs[number].is_charge for number in foreign_legs(books, side.sender, legs)) and is_closed(books)
 
 
@@ -353,6 +357,9 @@ def decide_report(
     # If both firms still wait for this report, an equal trade of theirs is another one.
     if not doubted and waiting_firms != BOTH_FIRMS:
         doubted = _held_back_by(books, report) or _first_without_held_report(books, equal) or unread
+        if not doubted:
+            earlier = _earlier_trades(books, block, report, key, UNREPORTED)
+            doubted = _first_without_held_report(books, earlier.found) or earlier.unread
     if doubted:
         return Decision(Answer.CONFLICT, doubted, is_in_doubt=True)
     return Decision(Answer.NEW)

@@ -24,6 +24,7 @@ from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.rows import (
+    PRICE_UPGRADE_KEY,
     InstructionRow,
     IsoReason,
     MatchingUpgrade,
@@ -92,8 +93,7 @@ def begin_matching_upgrade(books: Books, block: BlockContext) -> bool:
         return False
     if books.is_empty(Table.INSTRUCTIONS) and not horizon_day(books) and not has_unwatched_rules(books):
         return False
-    day = block.time_ms // DAY_MS + 2  # A market's date can be ahead of UTC.
-    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(day, block.height, block.time_ms))
+    books.put(MatchingUpgrade, MatchingUpgrade.key(), MatchingUpgrade(_day_after(block), block.height, block.time_ms))
     _continue(books, _ALL, Rekeying(is_in_matching=True), 0)
     return True
 
@@ -114,8 +114,14 @@ def begin_price_upgrade(books: Books, block: BlockContext) -> bool:
     if upgrade is None or upgrade.price_height:
         return False
     books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, price_height=block.height))
+    books.put(MatchingUpgrade, PRICE_UPGRADE_KEY, MatchingUpgrade(_day_after(block)))
     _continue(books, _PRICES, Rekeying(is_in_matching=True), 0)
     return True
+
+
+def _day_after(block: BlockContext) -> int:
+    """Return the first date that has begun in no market. A market's date can be ahead of UTC."""
+    return block.time_ms // DAY_MS + 2
 
 
 def _continue(books: Books, reference: bytes, position: Rekeying, time_ms: int) -> None:

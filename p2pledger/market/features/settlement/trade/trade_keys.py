@@ -261,6 +261,12 @@ def scan_unbooked(books: Books, terms: TermsKey, bit: int) -> Iterator[tuple[byt
     return ((row_key[38:70], row) for each in (bit, BOTH_FIRMS) for row_key, row in _near(books, terms, each, None))
 
 
+def scan_any_cash(books: Books, terms: TermsKey, *classes: int) -> Iterator[tuple[bytes, KeyedInstruction]]:
+    """Yield the instructions of these classes with these terms, whatever their cash. The caller sets a limit."""
+    any_cash = terms._replace(tolerance=U64_MAX)
+    return ((row_key[38:70], row) for each in classes for row_key, row in _from_lowest_cash(books, any_cash, each))
+
+
 def within_reach(
     books: Books, block: BlockContext, terms: TermsKey, class_: int, limit: int = MAX_CANDIDATES
 ) -> tuple[list[tuple[bytes, KeyedInstruction]], TradeId]:

@@ -1,16 +1,31 @@
-"""Moves a trade from before rules version 10 in the index by terms, if its price is another one now.
+"""Finds the trades from before rules version 10 whose listed cash includes fees.
 
-Version 9 counted a third party's fee as price, so no later side would find that trade by its terms.
+Version 9 counted a third party's fee as price, and beside a paying agent the buyer's fees too. A later instruction need
+not know them, so it would not find that trade by its terms. The upgrade's pass moves the listing to the present price.
+That leaves the trades that it has yet to reach, those that have retired, and those whose price would need marks today.
+So an instruction of an earlier trade date also reads the listings that differ from it only in their cash.
+
+The core declines an instruction that has any to read (``native/market/instruction_entry.c``): keep both in sync.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of
+from p2pledger.market.features.settlement.legs.labels import has_agents_price, has_unclear_price
+from p2pledger.market.features.settlement.rows import (
+    PRICE_UPGRADE_KEY,
+    InstructionRow,
+    LegRow,
+    MatchingUpgrade,
+    TradeId,
+    has_defined_price,
+    legs_of,
+)
 from p2pledger.market.features.settlement.trade.parts import Pieces, is_live
+from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
     UNBOOKED,
     UNREPORTED,
@@ -19,6 +34,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     add_search_work,
     find_listing,
     former_terms_key,
+    scan_any_cash,
     subject_of,
     terms_key,
     unbooked_by_terms,
@@ -27,6 +43,41 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.fails import part_id
+
+
+def at_any_cash(
+    books: Books, key: TradeKey, record: TradeRecord, *classes: int
+) -> Iterable[tuple[bytes, KeyedInstruction]]:
+    """Return the listings with an instruction's terms but any cash; none unless it may repeat an earlier trade.
+
+    That needs an upgrade, and an earlier trade date or a paying agent. The caller limits the search.
+    """
+    upgrade = books.row(MatchingUpgrade, PRICE_UPGRADE_KEY)
+    if upgrade is None or not (key.trade_day < upgrade.day or has_agents_price(books, record.legs)):
+        return ()
+    return scan_any_cash(books, terms_key(books, key, record.row, record.legs), *classes)
+
+
+def may_have_same_price(
+    books: Books, block: BlockContext, key: TradeKey, record: TradeRecord, trade: bytes, listing: KeyedInstruction
+) -> bool:
+    """Return whether a trade may have an instruction's price, although it is listed under other cash.
+
+    The answer reveals no fee. It depends on amounts only if the trade's price is clear, and then only on that price.
+    """
+    row = books.row(InstructionRow, trade)
+    if row is None:  # It has retired, so its legs are unknown.
+        return True
+    if has_defined_price(books, row):
+        return False
+    add_search_work(block, row.leg_count * SEARCH_STEP_WORK)
+    legs = listing.legs or agreed_legs(books, trade, row) or legs_of(books, trade)
+    if has_unclear_price(books, row, legs):
+        return True
+    if former_terms_key(books, key, row, legs) is None:
+        return False
+    ours, theirs = terms_key(books, key, record.row, record.legs), terms_key(books, key, row, legs)
+    return abs(ours.cash - theirs.cash) <= ours.tolerance + theirs.tolerance
 
 
 def move_to_present_terms(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> bool:
