@@ -203,7 +203,8 @@ class Plan(NamedTuple):
     changes. ``cancellers`` are the ``participants`` that have yet to cancel. For an own side, ``step`` may be
     ``CORRECT``, and ``cancellers`` has only the counterparty of a matched trade. ``is_held``: it needs no hold.
     ``counterparty`` is set if a correction changes it, and ``participants`` has only the firm's account.
-    ``replaced`` has the terms that a correction was planned on, if the rules can guard them.
+    ``replaced`` has the terms that a correction was planned on, if the rules can guard them. ``kept_legs`` are
+    the side's legs with its charges, as tuples, if a correction changes only its reference or place.
     """
 
     booked: ImportedTrade
@@ -215,6 +216,7 @@ class Plan(NamedTuple):
     is_held: bool = False
     counterparty: bytes = b""
     replaced: TermVersions = ()
+    kept_legs: tuple[tuple[bytes, bytes, bytes, int], ...] = ()
 
     @classmethod
     def of(cls, stored: tuple[Any, ...]) -> Plan:

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.client.api.outcomes import Outcome, Refused
-from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, SetHold, Settle
+from p2pledger.primitives.market.instructions import Cancel, CorrectInstruction, Instruct, Leg, SetHold, Settle
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.amendments import with_guard
 from p2pledger.primitives.schema.schemas import Operation
@@ -175,7 +175,8 @@ def _own_correction(trade: ImportedTrade, plan: Plan) -> tuple[Operation, ...]:
         return SetHold(plan.instruction, participant, True), Cancel(plan.instruction, participant)
     terms = trade.common_reference, trade.trade_day, trade.settle_day, trade.calendar
     place = trade.venue, trade.otc
-    correction = CorrectInstruction(plan.instruction, trade.by, *terms, trade.legs, plan.counterparty, *place)
+    legs = tuple(Leg(*each) for each in plan.kept_legs) or trade.legs
+    correction = CorrectInstruction(plan.instruction, trade.by, *terms, legs, plan.counterparty, *place)
     return (with_guard(correction, plan.replaced) if plan.replaced else correction,)
 
 

@@ -227,6 +227,7 @@ class OwnSideSearch(Search):
                 self.due_links[row.id] = side.participant
             self._present(row, booking.status, booking.changes)
             return self._note_state(row, trade, booking, side)
+        has_same_terms = not booking.was
         booking = booking._replace(was=was, status=PENDING if is_rejected else booking.status)
         if cause := self._side_obstacle(trade, booking, side, is_original=is_original):
             self._note_change(row, trade, was, booking)
@@ -244,6 +245,8 @@ class OwnSideSearch(Search):
         if step == CORRECT and Gate.GUARDED_AMENDMENTS.applies(self._market.rules_version):
             present = corrected_terms(line.reference, found.trade_day, line.settle_day, found.calendar, found.legs)
             plan = plan._replace(replaced=present)
+        if step == CORRECT and has_same_terms and len(found.legs) > len(trade.legs):  # A row states no charges.
+            plan = plan._replace(kept_legs=tuple((x.giver, x.taker, x.asset, x.amount) for x in found.legs))
         if is_conflicting and trade.is_cancellation:
             detail = f"the row cancels only your side of {line.reference}: {WITHDRAWN}"
             self._staging.note_discrepancy(row, side.state, trade.reference, detail, side.id)

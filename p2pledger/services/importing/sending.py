@@ -53,14 +53,19 @@ _DESCRIBE: Final = (
     "Import its row of instruments with a column currency, "
     "or run 'p2pledger party accredit', 'asset describe' and 'asset set-status'"
 )
+_ENTER_AGAIN: Final = (
+    "A row cannot mark its legs. Run 'p2pledger instruction cancel', and enter the side again under a new reference"
+)
 _REMEDIES: Final = (
+    (Reason.BAD_LEGS, "charge between the traders", _ENTER_AGAIN),
+    (Reason.BAD_LEGS, "paying agent", _ENTER_AGAIN),
     (Reason.NOT_ACCREDITED, "no description", _DESCRIBE),
     (Reason.NOT_ACCREDITED, "", "Its depository accredits the issuer with 'p2pledger party accredit'"),
     (Reason.INACTIVE, "", "Its depository activates it with 'p2pledger asset set-status --status active'"),
     (Reason.INELIGIBLE, "", "If the holder lacks a claim, a trusted issuer runs 'p2pledger party claim issue'"),
     (Reason.NOT_PERMITTED, "", "'p2pledger party permissions explain' shows who may do this"),
 )
-"""For a refusal's code and words of its rule, the command that makes the missing record."""
+"""For a refusal's code and words of its rule, the command that removes the cause."""
 
 
 def refusal(outcome: Outcome, market: Market | None = None) -> str:

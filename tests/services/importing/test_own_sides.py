@@ -253,3 +253,22 @@ def test_a_correction_keeps_the_change_that_a_clerk_makes_meanwhile(tmp_path, mo
         affirm = ledger.operation("affirm", instruction=line.theirs.id, account=BUYER, own_reference="B", legs=digest)
         ledger.do("correct_instruction", **change | {"reference": "OTHER"}).check()
         assert ledger.client.transact([affirm], *ledger.signing([affirm])).reason is Reason.TERMS_DIFFER
+
+
+@pytest.mark.slow
+def test_a_row_keeps_the_commission_of_its_side_or_says_what_to_do(tmp_path, p2pledger):
+    with started(tmp_path) as cluster:
+        firms = Firms(cluster, tmp_path)
+        customer, home = firms.open_sub_account(SELLER, "ICBC"), ("--directory", firms.homes[SELLER])
+        payment = f"{customer},{SELLER},CNY@ICBC"
+        legs = f"{SELLER},{customer},{BOND},4; {payment},44,price; {payment},1,charge"
+        dates = "--trade-date", str(TODAY), "--settlement-date", str(firms.due)
+        parties = "--by", SELLER, "--counterparty", customer, "--own-reference", "S"
+        assert p2pledger("instruction", "enter", *parties, *dates, "--legs", legs, *home).code == 0
+
+        [problem] = firms.load(SELLER, "S,4,45", other=customer, correct=True).problems
+        assert "Run 'p2pledger instruction cancel', and enter the side again" in problem.cause
+        assert entered(firms.load(SELLER, "S,4,44,,,COMMON", other=customer, correct=True)) == 1
+        shown = p2pledger("instruction", "show", "S", *home).data
+        assert "COMMON" in shown
+        assert "charge" in shown

@@ -98,6 +98,23 @@ def test_no_correction_is_proposed_that_changes_the_legs_of_a_side_with_a_paying
         affirming(world, other, chosen=own.id)
 
 
+COMMISSIONED = "a>a/1 7 shares, a/1>a {} price, a/1>a 5 charge"
+
+
+@pytest.mark.parametrize("theirs", ["a>a/1 7 shares, a/1>a 705", "a>a/1 7 shares, a/1>a 700, a/1>a 5"])
+def test_a_side_with_a_commission_within_its_firm_takes_terms_without_one(world, theirs):
+    send(world, own := side("a", "a/1", COMMISSIONED.format(700)), other := side("a/1", "a", theirs))
+    send(world, correction := affirming(world, other, chosen=own.id))
+    assert (correction.legs, status(world, own)) == (read_legs(theirs)[0], "matched")
+
+
+def test_no_correction_is_proposed_that_keeps_a_commission_within_a_firm(world):
+    own, other = side("a", "a/1", COMMISSIONED.format(707)), side("a/1", "a", COMMISSIONED.format(700))
+    send(world, own, other)
+    with pytest.raises(NoView, match="charge between the traders: cancel it, and enter it again"):
+        affirming(world, other, chosen=own.id)
+
+
 def test_a_pending_correction_answers_the_trade(world):
     send(world, own := side("a", "b", WRONG), other := side("b", "a", SALE))
     world.do(requesting(A, [[affirming(world, other, chosen=own.id)]], at(TODAY + 1)), "a")

@@ -157,7 +157,7 @@ def _with_kept_labels(books: Books, old: TradeRecord, restated: Instruct) -> tup
     if has_agents_price(books, legs):
         raise Refused(Reason.BAD_LEGS, "it has a paying agent: to change its legs, cancel it")
     if not restated.labels and has_charge_between_traders(books, legs):  # Unmarked, that charge would become price.
-        raise Refused(Reason.BAD_LEGS, "it has a charge between the traders: to change its legs, cancel it")
+        raise Refused(Reason.BAD_LEGS, "it has a charge between the traders: mark it as price, or cancel")
     if _marks_charge_between_traders(books, restated):
         raise Refused(Reason.BAD_LEGS, "a correction adds no charge between the traders: cancel it")
     return restated, False

@@ -21,6 +21,8 @@ from p2pledger.market.features.settlement.legs.labels import (
     comparison_legs,
     foreign_legs,
     has_agents_price,
+    has_charge_between_traders,
+    labels_of,
     needed_labels,
 )
 from p2pledger.market.features.settlement.matching.comparing import must_state
@@ -55,6 +57,7 @@ from p2pledger.primitives.market.instructions import (
     CorrectInstruction,
     Instruct,
     Leg,
+    LegLabel,
     Origin,
     corrected_terms,
 )
@@ -114,11 +117,12 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
         raise NoView("not_affirmable", f"with its charges, your side would have more than {MAX_CORRECTED_LEGS} legs")
     terms = terms._replace(common_reference=references[0] if references else "", legs=legs)
     if side:
-        _require_changeable_legs(read, side, legs)
+        labels = _labels_of_correction(read, side, legs)
         operation: Instruct | CorrectInstruction = _correction(read, side, target.row, terms)
     else:
+        labels = needed_labels(read.books, legs)
         operation = _new_side(read.books, account, own_reference, target.row, terms)
-    operation = replace(operation, labels=needed_labels(read.books, terms.legs))
+    operation = replace(operation, labels=labels)
     if is_link and read.block.has(Gate.PLACE_OF_TRADE):
         operation = replace(operation, venue=target.row.place_of_trade)
     return Affirmation(encode(operation.values()), signer_of(read.books, operation.by), is_link)
@@ -220,16 +224,24 @@ def _require_correctable(
         raise NoView("not_affirmable", f"{about} belongs to another of your accounts")
 
 
-def _require_changeable_legs(read: Reading, side: _Instruction, legs: Sequence[LegRow]) -> None:
-    """Refuse a correction that the ledger would refuse only after a colleague has approved it."""
-    present = _labelled_legs(read.books, side)
-    if (
-        read.block.has(Gate.DEFINED_PRICE)
-        and _as_stated(legs) != _as_stated(present)
-        and has_agents_price(read.books, present)
-    ):
-        name = side.row.own_reference or side.id.hex()[:16]
-        raise NoView("not_affirmable", f"your side {name} has a paying agent: to change its legs, cancel it")
+def _labels_of_correction(read: Reading, side: _Instruction, legs: Sequence[LegRow]) -> tuple[LegLabel, ...]:
+    """Return the labels of a correction that gives a side these legs.
+
+    Refuse one that the ledger would refuse only after a colleague has approved it.
+    """
+    books, present = read.books, _labelled_legs(read.books, side)
+    if not read.block.has(Gate.DEFINED_PRICE) or list(legs) == present:
+        return needed_labels(books, legs)
+    name = side.row.own_reference or side.id.hex()[:16]
+    remedy = "cancel it, and enter it again under a new own reference"
+    if has_agents_price(books, present):
+        raise NoView("not_affirmable", f"your side {name} has a paying agent: to change its legs, {remedy}")
+    if has_charge_between_traders(books, legs):
+        raise NoView(
+            "not_affirmable", f"no correction of your side {name} can state a charge between the traders: {remedy}"
+        )
+    # Money between the traders that was a charge becomes price only if it is marked so.
+    return labels_of(books, legs) if has_charge_between_traders(books, present) else needed_labels(books, legs)
 
 
 def _require_unanswered(
