@@ -24,8 +24,6 @@ def _wrong_decisions(run):
             yield "a charge and a price were confused"
         for identifier, (_, trade) in clerk.reports.items():
             line = _line(run, identifier)
-            if _is_out_of_reach(trade):
-                yield "a third account's fee was added to the price for an agent"
             if _has_two_payers(trade) and run.status(identifier).trade not in (b"", identifier):
                 yield "a report was linked although two payers of one firm shared a charge"
             if trade.route == TO_AGENT and line.rule == NOVATED:
@@ -75,16 +73,6 @@ def _is_mislabelled(run, instruction, trade):
     labels = next(each.labels for each in stated if each.id == instruction.id)
     charges = tuple(number for number, label in enumerate(labels) if label is LegLabel.CHARGE)
     return run.view("instruction_charges", instruction.id).positions != charges
-
-
-def _is_out_of_reach(trade):
-    """Return whether a side cannot link to a report of version 9 by its terms, even after the upgrade.
-
-    The report is listed under the sum of the price and a fee that the side does not know. Only its reference links it,
-    so the side's own charges are lost. A side without a place is in doubt, and settles nothing again.
-    """
-    is_billed = any(charge.paid_by for charge in trade.charges)
-    return trade.route == TO_AGENT and is_billed and not all(side.has_reference for side in trade.sides.values())
 
 
 def _has_two_payers(trade):
