@@ -13,7 +13,7 @@ from p2pledger.market.features.settlement.views.reports import cash_flows, expos
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.market.instructions import Cancel, Instruct, Origin, SetHold
+from p2pledger.primitives.market.instructions import Cancel, Instruct, Leg, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.market.money import PayAcross
@@ -31,7 +31,9 @@ from p2pledger.primitives.responses.views import (
 )
 from tests.market.authority import by_authority, release
 from tests.market.features.instruments.mirrors import mirrored
+from tests.market.features.parties.customers import BROKER, open_sub, with_customer
 from tests.market.features.settlement.fails import run
+from tests.market.features.settlement.sides import side
 from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
@@ -175,6 +177,35 @@ def test_each_side_reads_its_own_code_for_a_hold(world: World) -> None:
     world.do(SetHold(trade, BOB, True), "bob")
     assert codes(world, trade) == {"alice": "PRCY", "bob": "PREA"}
     assert reasons(world, trade).why == "put on hold by bob"
+
+
+@pytest.mark.parametrize(
+    ("cause", "seller", "buyer"),
+    [("broker", "PREA", "PRCY"), ("customer", "PREA", "PRCY"), ("bob", "PRCY", "PREA"), ("short", "LACK", "CLAC")],
+)
+def test_a_broker_and_its_customer_are_one_side(cause: str, seller: str, buyer: str) -> None:
+    world = with_customer()
+    hers, quantity = open_sub(world), 500 if cause == "short" else 7
+    world.do(sold := side(BROKER, BOB, "S", hers, quantity), "broker")
+    world.do(bought := side(BOB, BROKER, "P", BROKER, quantity), "bob")
+    if cause == "short":
+        world.wait_until(reasons(world, sold.id).told.line.due_ms)
+    else:
+        holder = {"broker": BROKER, "customer": hers, "bob": BOB}[cause]
+        world.do(SetHold(sold.id, holder, True), "bob" if holder == BOB else "broker")
+    found = reasons(world, sold.id)
+    assert {each.account: each.code for each in found.sides} == {BROKER: seller, hers: seller, BOB: buyer}
+    assert (found.told.line.code, reasons(world, bought.id).told.line.code) == (seller, buyer)
+
+
+def test_two_customers_of_one_broker_are_two_sides() -> None:
+    world = with_customer()
+    hers, his = open_sub(world), open_sub(world, account("dave"))
+    legs = Leg(hers, his, BOND, 7), Leg(his, hers, CASH, 700)
+    world.do(sold := replace(side(hers, his, "S"), legs=legs), "broker")
+    world.do(replace(side(his, hers, "P"), legs=legs), "broker")
+    world.do(SetHold(sold.id, his, True), "broker")
+    assert {each.account: each.code for each in reasons(world, sold.id).sides} == {hers: "PRCY", his: "PREA"}
 
 
 @pytest.mark.parametrize(

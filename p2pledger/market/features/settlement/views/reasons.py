@@ -15,14 +15,14 @@ values can be reported. Only the two sides of a break are compared: any other si
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property
 from types import MappingProxyType
 from typing import Final
 
 from p2pledger.market.conditions.calendars import require_calendar
-from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.features.settlement.credit.usage import committed_to
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
@@ -165,12 +165,24 @@ class Standing:
         return f"{some} of {whole} settled earlier in {count}"
 
     def code(self, reader: bytes) -> str:
-        """Return the reason code as this account or its party sees it. An outsider sees the blocking side's code."""
-        found, books = self._reason, self._read.books
-        is_own = not found.because_of or any(same_party(books, reader, account) for account in found.because_of)
-        if is_own or not any(same_party(books, reader, account) for account in self._parties):
+        """Return the reason code as this account's side sees it. An outsider sees the blocking side's code."""
+        found = self._reason
+        is_own = not found.because_of or any(self._is_same_side(reader, account) for account in found.because_of)
+        if is_own or not any(self._is_same_side(reader, account) for account in self._parties):
             return found.code
         return COUNTERPARTY_CODES.get(found.code, found.code)
+
+    def _is_same_side(self, one: bytes, two: bytes) -> bool:
+        """In a trade between two firms, each is one side with its customers. Elsewhere a sub-account stands alone."""
+        books = self._read.books
+        firm = holder_of(books, one)
+        return same_party(books, one, two) or (firm in self._firms and firm == holder_of(books, two))
+
+    @cached_property
+    def _firms(self) -> Set[bytes]:
+        """The two firms that the instruction names; none if it has no counterparty, or stays within one firm."""
+        firms = {holder_of(self._read.books, each) for each in (self._row.by, self._row.counterparty) if each}
+        return firms if len(firms) == 2 else frozenset()
 
     @property
     def at_fault(self) -> tuple[bytes, ...]:
