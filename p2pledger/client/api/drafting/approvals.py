@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 import os
-import re
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from datetime import timedelta
@@ -277,7 +276,8 @@ class ApprovalQueue:
         try:
             posted = first or await self.post(by, salt, steps, expires_ms, note, unique, key, separate=is_further)
         except Refused as refusal:
-            _require_first_affirmation(refusal.outcome, step_salts)
+            if refusal.outcome.code == Reason.BAD_APPROVAL and any(step_salts):
+                await self._require_first_affirmation(by, step_salts)
             raise
         return await self.get(posted)
 
@@ -287,11 +287,28 @@ class ApprovalQueue:
     async def _require_no_equal(self, by: bytes, steps: Sequence[Sequence[Operation]]) -> None:
         """Refuse a step that equals a pending one. The ledger compares only those posted from rules version 10 on."""
         numbers = {business_digest(by, operations): number for number, operations in enumerate(steps, 1)}
+        for request, step in await self._fetch_pending_steps(by):
+            if number := numbers.get(business_digest(by, operations_of(step))):
+                raise _equal_step_error(f"step {number} repeats request {request.hex()[:16]}")
+
+    async def _require_first_affirmation(self, by: bytes, step_salts: Sequence[bytes]) -> None:
+        """Raise InvalidInput ``already_booked`` if a pending step has the salt of one of these affirmations."""
+        numbers = {salt.hex(): number for number, salt in enumerate(step_salts, 1) if salt}
+        for request, step in await self._fetch_pending_steps(by):
+            if number := numbers.get(step.salt):
+                what = f"step {number} is already pending in {request.hex()[:16]}"
+                why = "that request affirms the same instruction"
+                hint = "Approve or reject that one. For a further trade, enter your side"
+                raise InvalidInput(what, why=why, hint=hint, code="already_booked") from None
+
+    async def _fetch_pending_steps(self, by: bytes) -> list[tuple[bytes, ApprovalStepLine]]:
+        """Return each pending step of an account with its request, except those of very large requests."""
+        found: list[tuple[bytes, ApprovalStepLine]] = []
         for line in (await self.for_party(by)).lines:
             if line.by == by and line.pending_count and line.step_count <= _MAX_COMPARED_STEPS:
-                for step in (await self.fetch_steps(line.id)).lines:
-                    if step.status == "pending" and (number := numbers.get(business_digest(by, operations_of(step)))):
-                        raise _equal_step_error(f"step {number} repeats request {line.id.hex()[:16]}")
+                steps = (await self.fetch_steps(line.id)).lines
+                found += [(line.id, step) for step in steps if step.status == "pending"]
+        return found
 
     async def _key_to_hold(self, once: str, transactions: Sequence[Sequence[Operation]]) -> bytes:
         """Return the digest of a request's key, unless the rules lack held keys, or its draft needs the key.
@@ -473,16 +490,6 @@ def _equal_step_error(what: str) -> InvalidInput:
     return InvalidInput(
         what, why="an equal step is pending there, and both could be approved", hint=hint, code="already_booked"
     )
-
-
-def _require_first_affirmation(refusal: Outcome, step_salts: Sequence[bytes]) -> None:
-    """Raise InvalidInput ``already_booked`` if a step was refused because another affirms the same instruction."""
-    found = re.match("step ([0-9]+) is already", refusal.rule)
-    affirming = {number for number, salt in enumerate(step_salts, 1) if salt}
-    if found and int(found[1]) in affirming:
-        why = "that request affirms the same instruction"
-        hint = "Approve or reject that one. For a further trade, enter your side"
-        raise InvalidInput(refusal.rule, why=why, hint=hint, code="already_booked") from None
 
 
 def _key_of_drafts(identifiers: Iterable[bytes]) -> str:

@@ -83,16 +83,25 @@ export class Sender {
     return outcomes;
   }
 
-  async #require(operations, acceptedRisk = "") {
+  /** Returns whether a pending step of the account has one of these salts. */
+  async #isPending(salts) {
+    for (const { id } of salts.length ? (await allPages("approvals", { who: this.by })).rows : []) {
+      const { rows } = await allPages("views/approval", { approval: id });
+      if (rows.some((step) => step.status === "pending" && salts.includes(step.salt))) return true;
+    }
+    return false;
+  }
+
+  async #require(operations, { acceptedRisk = "", uniqueSalts = [] } = {}) {
     const [{ code, reason, rule }] = await this.submit([operations], acceptedRisk);
     if (this.payer !== this.by && ["unknown_account", "cannot_pay_fee"].includes(code)) throw new Problem({ code: "fee_account", detail: this.payer });
     if (code === "already_booked") throw new Problem({ code: "equal_step", detail: "", hint: rule });
-    if (code === "bad_approval" && /^step \d+ is already/.test(rule)) throw new Problem({ code: "affirmed_twice", detail: "", hint: rule });
+    if (code === "bad_approval" && await this.#isPending(uniqueSalts)) throw new Problem({ code: "affirmed_twice", detail: "", hint: rule });
     if (code !== "ok") throw new Problem({ code: "ledger_refused", detail: reason, hint: rule });
   }
 
   #decide(approval, approve, steps, reason, acceptedRisk = "") {
-    return this.#require([encodeOperation("decide_approval", { approval, by: this.by, approve, steps: bitmap(steps), reason })], acceptedRisk);
+    return this.#require([encodeOperation("decide_approval", { approval, by: this.by, approve, steps: bitmap(steps), reason })], { acceptedRisk });
   }
 
   /** Posts an approval request with these steps. The ledger refuses one whose `unique` salt is in use, or, unless they are `separate`, that is pending. */
@@ -104,9 +113,10 @@ export class Sender {
     const approval = taggedHash("ap1", bytesOf(request));
     const added = steps.map((step, at) => [encodeOperation("add_approval_step", { approval, by: this.by, ...step, rest: rests[at], ...(separate && { separate }) })]);
     const [first, ...others] = batches([[request], ...added], Math.min(POSTED_AT_ONCE, this.network.parameters.max_operations), MAX_STEP_BYTES);
-    await this.#require(first.flat());
+    const post = (batch) => this.#require(batch.flat(), { uniqueSalts: steps.filter((step, at) => step.unique && batch.includes(added[at])).map((step) => step.salt) });
+    await post(first);
     try {
-      for (const batch of others) await this.#require(batch.flat());
+      for (const batch of others) await post(batch);
     } catch (error) {
       await this.reject({ id: approval }, [], "interrupted").catch(() => {}); // Otherwise it is listed as incomplete.
       throw error;
