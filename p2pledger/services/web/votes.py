@@ -85,7 +85,10 @@ def steps_of(context: ReadContext, header: Header, batch: int | None = None) -> 
         "notarised": seen.notarised_ms,
         "final": seen.final_ms,
     }
-    return tuple([Step(step, time_ms) for step, time_ms in times.items() if time_ms])
+    steps = [Step(step, time_ms) for step, time_ms in times.items() if time_ms]
+    if times["batched"] > times["ordered"] > 0:  # This node got the batch only after the leader had proposed it.
+        steps[:2] = reversed(steps[:2])
+    return tuple(steps)
 
 
 def votes_of(context: ReadContext, header: Header) -> tuple[VoteLine, ...]:

@@ -276,3 +276,33 @@ def test_a_fail_shows_its_cost_before_the_cut_off(closed, office):
         desk.ben.sees("estimated at the latest price")
         desk.ben.picture("desk-penalty")
         assert f"≈ 10,000.00 {CASH}" in desk.ben.text()
+
+
+def test_sides_that_brokers_send_for_customers_name_the_firms_and_the_right_holder(closed, office):
+    for broker, customer, own in (US, CUSTOMER, "A-1"), (THEM, "broker-4", "B-1"):
+        ledger = closed.ledger(broker)
+        ledger.do(
+            "register_account", account=broker, owner=broker, custodian="CSDC", tier="broker", kind="omnibus"
+        ).check()
+        ledger.do("open_sub_account", account=broker, customer=customer).check()
+        name, fields = side(broker, own, 7, "700")
+        legs = [leg.replace(broker, f"{broker}/{customer}") for leg in fields["legs"]]
+        ledger.do(name, **fields | {"legs": legs}).check()
+    with office(closed, []) as desk:
+        ann, ben = desk.ann, desk.ben
+        assert f"Deliver 7 {BOND} Receive 700.00 {CASH} {HERS}" in ann.queue("open", 1)
+        assert f"Trade between: {US}, {THEM}" in ann.review("hold")
+        ann.picture("desk-hold-for-customer")
+        ann.sign()
+        ben.queue("approvals", 1)
+        assert f"Trade between: {US}, {THEM}" in ben.review("approve")
+        assert ben.sign() == "Executed: 1"
+        assert f"PREA put on hold by {US}" in ben.queue("held", 1)
+
+        other = Clerk(ann.driver, ann.address).sign_in(key_file(closed, THEM))
+        shown = other.queue("held", 1)
+        assert f"Receive 7 {BOND} Deliver 700.00 {CASH} {THEIR_CUSTOMERS}" in shown
+        assert f"PRCY put on hold by {US}" in shown
+        other.click(".rows a")
+        other.sees("The counterparty releases its hold.")
+        assert CUSTOMER not in other.text()

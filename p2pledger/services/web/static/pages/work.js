@@ -141,8 +141,12 @@ function tradeColumns(queue, party, assets) {
   const isByOwnBroker = ({ line, terms }) => terms.legs.some((leg) =>
     ["giver", "taker"].some((end) => party.accounts.includes(leg[end]) && leg[`${end}_owner`] && leg[`${end}_owner`] === (line.by_name ?? line.by_owner)));
   const otherSide = (row) => (isOwn(row, row.line.by) || (isByOwnBroker(row) && !isOwn(row, row.line.counterparty)) ? "counterparty" : "by");
-  const legLine = (row, leg) => h("div", { class: "leg" },
-    h("small", {}, isOwn(row, leg.giver) ? t("work.deliver") : isOwn(row, leg.taker) ? t("work.receive") : [account(leg, "giver"), " → ", account(leg, "taker")]), " ", amount(leg.amount, leg.asset));
+  function direction(row, leg) {
+    const [delivers, receives] = ["giver", "taker"].map((end) => isOwn(row, leg[end]) || (Boolean(party.name) && leg[`${end}_owner`] === party.name));
+    if (delivers === receives) return [account(leg, "giver"), " → ", account(leg, "taker")];
+    return delivers ? t("work.deliver") : t("work.receive");
+  }
+  const legLine = (row, leg) => h("div", { class: "leg" }, h("small", {}, direction(row, leg)), " ", amount(leg.amount, leg.asset));
   const customers = ({ terms }) => [...new Set(terms.legs.flatMap((leg) => [leg.giver_label, leg.taker_label]))].filter(Boolean).slice(0, 4).map((label) => h("span", { class: "why" }, text(label)));
   const ownAccount = (row) => [row.terms.by, row.terms.counterparty, ...row.terms.legs.flatMap((leg) => [leg.giver, leg.taker])].find((id) => isOwn(row, id));
   const values = (row, difference) => ["ours", "theirs"].map((side) => h("div", {}, h("small", {}, t(`work.${side}`)), " ", h("span", { class: side }, text(visible(labelled(row, difference, side))))));

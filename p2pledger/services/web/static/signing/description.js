@@ -103,7 +103,8 @@ export class Description {
     if (compares) await readReplaced(all().filter((each) => !each.isDeclined), assets);
     for (const found of await lookUp("assets", assetsNamed().filter((each) => !assets.has(each)))) assets.set(...found);
     const inCalls = all().filter((each) => each.name === "call_application").flatMap((each) => accountsIn(each.fields.arguments));
-    const accounts = await lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls]);
+    const firms = all().flatMap(({ terms }) => [terms?.by, terms?.counterparty]);
+    const accounts = await lookUp("accounts", [...named("Account", (leg) => [leg.giver, leg.taker]), ...inCalls, ...firms]);
     const unexplained = all().filter((each) => !each.terms && !each.fields.draft);
     const records = await lookUp("records", unexplained.flatMap((each) => valuesOfKind("Reference", each.schema, each.fields)));
     return Object.assign(new Description(), { decoded, accounts, assets, records });
@@ -148,7 +149,7 @@ export class Description {
           former?.map(({ subscribed }) => subscribed && h("div", {}, t("review.subscribed"), ": ", amount(subscribed.quantity), " · ", amount(subscribed.funds, subscribed.money))),
           hasAllVotes && fields.choices.length > (hasFormerVotes ? 0 : 1) && h("div", {}, said("field", "votes"), ": ", t("review.all_votes")),
           price && h("div", {}, t("trade.price"), " ", price),
-          h("span", { class: "why" }, this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted, ...(operation.offering ? ["quantity", !fields.price && "price"] : [])], former ?? [], schema.amends))));
+          h("span", { class: "why" }, terms && this.#firms(terms), this.#record(dates, terms), this.#record(schema.fields, fields, ["salt", ...omitted, ...(operation.offering ? ["quantity", !fields.price && "price"] : [])], former ?? [], schema.amends))));
       return operation.isDeclined ? h("del", {}, shown) : shown;
     });
   }
@@ -167,6 +168,7 @@ export class Description {
   tradeColumns(steps) {
     const otherTerms = (trade) => [
       trade.isDraft && h("span", { class: "term" }, t("draft")),
+      this.#firms(trade),
       trade.own_reference && trade.reference && h("span", { class: "term" }, t("review.reference"), ": ", text(visible(trade.reference))),
       (trade.venue || trade.otc) && h("span", { class: "term" }, t("place"), ": ", trade.venue ? this.#account(trade.venue) : t("place.otc")),
       trade.tolerance > 0n && h("span", { class: "term" }, said("field", "tolerance"), ": ", this.#amount(trade.tolerance, trade.payment?.asset)),
@@ -194,6 +196,13 @@ export class Description {
       ? h("div", {}, route(leg), former && former.amount !== leg.amount && [h("del", {}, this.#amount(former.amount, leg.asset)), " "], this.#namedAmount(leg.amount, leg.asset),
         formerLegs && !former && added())
       : h("div", {}, removed([route(former), this.#namedAmount(former.amount, former.asset)])))));
+  }
+
+  /** Names a trade's two firms if its legs do not. A closed network shows the other firm's customer only by digits. */
+  #firms({ by, counterparty, legs }) {
+    const inLegs = new Set(legs.flatMap((leg) => [leg.giver, leg.taker]));
+    if (!counterparty || (inLegs.has(by) && inLegs.has(counterparty))) return null;
+    return [h("span", { class: "term" }, t("review.firms"), ": ", this.#account(by), ", ", this.#account(counterparty)), " "];
   }
 
   /** Shows a subscription's quantity, and its highest cost unless a rate decides that. */
