@@ -227,11 +227,11 @@ def _unsettled_instructions(context: ReadContext, own: _Own, *, is_failing: bool
         if is_wanted and concerns(read, identifier, row):
             if is_second_side(read, counterparts, identifier, row, own or ()):
                 continue
-            deadline_ms, sides, title = row.expires_ms, (row.by, row.counterparty), row.reference
+            deadline_ms, sides, title = row.expires_ms, (row.by, row.counterparty), row.name
             if own:  # The reader knows it by its own reference.
                 identifier = own_instruction(read.books, identifier, own)
-                title = require_instruction(read.books, identifier).reference
-                title = further_reference(read.books, identifier, own, title) or title
+                side = require_instruction(read.books, identifier)
+                title = further_reference(read.books, identifier, own, side.reference) or side.name
             yield AttentionItem("instruction", identifier.hex(), title, *sides, deadline_ms=deadline_ms)
 
 

@@ -27,7 +27,7 @@ from tests.market.features.payments.payments import short as short
 from tests.market.features.recovery import recoveries
 from tests.market.features.repo import repos as repos_support
 from tests.market.features.repo.repos import world as world
-from tests.market.features.settlement import fails
+from tests.market.features.settlement import fails, sides
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, account, founded, with_money
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, matched
 from tests.services.web.read_contexts import look_at
@@ -99,6 +99,15 @@ def test_a_fail_its_penalty_and_an_unmatched_instruction():
     fail = {"failing_instruction": [("alice", "0")], "penalty": [("alice", "50.00")]}
     unmatched = {"blocked_instruction": [("carol", "0")]}
     assert [reported(market, name) for name in ("regulator", "bob", "dave")] == [fail | unmatched, fail, unmatched]
+
+
+def test_an_unmatched_side_has_its_senders_reference_for_every_reader():
+    market = founded()
+    market.do(sides.sale("S-1"), "alice")
+    for reader in "regulator", "alice", "bob":
+        look = look_at(market, reader)
+        [group] = json_of(attention.attention(look), look)["lines"]
+        assert [item["title"] for item in group["items"]] == ["S-1"]
 
 
 def test_a_repo_margin_call_and_a_failed_repurchase(world):
