@@ -4,6 +4,7 @@ import csv
 import re
 from collections.abc import Iterator
 from datetime import datetime, timedelta
+from decimal import Decimal
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
@@ -23,6 +24,8 @@ from tests.services.web.market import BOND, CASH, MEMBERS, SHARE
 pytestmark = pytest.mark.slow
 
 HEIGHTS = "[...document.querySelectorAll('tbody tr')].map((row) => Number(row.cells[0].innerText.replaceAll(',', '')))"
+MARK_DOWNLOAD = """const caption = [...document.querySelectorAll('caption')].find((x) => x.innerText === arguments[0]);
+    return caption && (caption.closest('section').querySelector('.download').name = arguments[0])"""
 
 
 def pay(market: Cluster) -> int:
@@ -150,6 +153,14 @@ def test_a_download_has_all_pages_with_exact_values(page: Page, explorer: Web, t
     page.go(f"?blocks&at={newest['height']}")
     blocks = rows_of(page.download(".download", tmp_path / "blocks"))
     assert (len(blocks), blocks[0]["Block"], blocks[0]["Time"]) == (newest["height"] + 1, newest["id"], newest["time"])
+
+
+def test_a_partys_positions_can_be_downloaded(page: Page, tmp_path: Path) -> None:
+    page.open("?member=broker-1")
+    page.until(MARK_DOWNLOAD, "Positions")
+    saved = rows_of(page.download(".download[name=Positions]", tmp_path / "saved"))
+    [cash] = (row for row in saved if (row["Asset"], row["Account"]) == (CASH, "broker-1"))
+    assert f"{Decimal(cash['Total']):,}" in page.text()
 
 
 def test_a_download_keeps_the_spaces_of_a_reference(page: Page) -> None:

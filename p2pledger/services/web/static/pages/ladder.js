@@ -22,6 +22,7 @@ function ladder(line) {
     line.days.length > 0 && columns(t("ladder.plot"), rows.map((row) => ({ value: Number(row.balance), name: row.day, label: `${row.day}: ${number(row.balance)}` }))),
     table({
       caption: t("ladder"),
+      saves: true,
       rows,
       columns: [
         { head: t("day"), cell: (row) => row.day },

@@ -111,6 +111,7 @@ function taskTable({ party, lines, time: now }) {
   const left = (deadline) => Date.parse(deadline) - Date.parse(now);
   return table({
     caption: t("desk.tasks"),
+    saves: true,
     ...inPages(lines),
     columns: [
       { head: t("task"), cell: (task) => taskLink(task, party), by: (task) => task.what },
@@ -154,6 +155,7 @@ function positions(lines) {
   if (!lines.length) return empty(t("desk.no_positions"));
   return table({
     caption: t("desk.positions"),
+    saves: true,
     rows: lines,
     columns: [
       { head: t("asset"), cell: namedAsset, by: (line) => line.asset },
@@ -201,6 +203,7 @@ const setAside = (line) => [
 const incomeTable = ({ lines }) =>
   lines.length ? table({
     caption: t("desk.income"),
+    saves: true,
     rows: lines,
     columns: [
       { head: t("pays_on"), cell: (line) => time(line.pay_at, { seconds: false }), by: (line) => line.pay_at },
