@@ -55,7 +55,7 @@ def follow_links(page: Page) -> dict[str, list[str]]:
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_links_lead_to_pages_without_errors(name: str, driver: Chrome, tmp_path: Path) -> None:
     with played(tmp_path, name) as report:
-        assert report["passed"]
+        assert report["passed"], [step for step in report.get("steps", ()) if not step["ok"]]
         addresses = [address_in(path.parent) for path in tmp_path.rglob("explorer.address")]
         assert len(addresses) == 1 + (name == scenario.TWO_LEDGERS)
         for address in addresses:
